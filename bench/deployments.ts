@@ -7,11 +7,12 @@ import { waitUntil } from '#tests/support/wait-until.ts';
 
 import { type Benchmark, type BenchmarkOptions, type Findings, median, rounded } from './benchmark.ts';
 import { measureSideBySide } from './deployments/side-by-side.ts';
+import { measureWatchers } from './deployments/watchers.ts';
 import { databaseOf, openCommitRate } from './support/commit-rate.ts';
 import { usageOf } from './support/process-usage.ts';
 
-const FULL = { rounds: 3, seconds: 2, roundTrips: 1_000, kills: 5, entities: 100_000 };
-const QUICK = { rounds: 1, seconds: 1, roundTrips: 100, kills: 1, entities: 10_000 };
+const FULL = { rounds: 3, seconds: 2, roundTrips: 1_000, changes: 200, kills: 5, entities: 100_000 };
+const QUICK = { rounds: 1, seconds: 1, roundTrips: 100, changes: 30, kills: 1, entities: 10_000 };
 type Sizes = typeof FULL;
 
 const CALLERS = 500;
@@ -135,12 +136,14 @@ async function run({ quick, note }: BenchmarkOptions): Promise<Findings> {
     const counters = await client.deploy({ module: 'counter.mjs', name: 'counters', cwd, maxParallel: 1, ...WORKER });
     note('concurrent calls of one entity');
     const rates = await measureRates(grid, counters, sizes);
+    note('watchers of one entity');
+    const watched = await measureWatchers(counters, sizes.changes);
     note('side by side with Restate, Rivet and workerd');
     const compared = await measureSideBySide(grid, sizes);
     note(`${sizes.entities} entities`);
     const memory = await measureIdleEntities(grid, counters, sizes);
     note('killing agents');
-    const figures = { ...rates, ...compared, ...memory, recoveryMs: await measureRecovery(grid, counters, sizes) };
+    const figures = { ...rates, ...watched, ...compared, ...memory, recoveryMs: await measureRecovery(grid, counters, sizes) };
     return {
       figures: Object.fromEntries(Object.entries(figures).map(([name, value]) => [name, rounded(value)])),
       ratios: {
@@ -155,6 +158,7 @@ async function run({ quick, note }: BenchmarkOptions): Promise<Findings> {
         sdkCallToRivet: { atMost: 2 },
         httpRateToRestate: { atLeast: 1 },
         flushesPerCall: { atMost: 1.2 },
+        watchDelayMs: { atMost: 50 },
         recoveryMs: { atMost: 3_000 },
         idleEntitiesMegabytes: { atMost: 20 },
       },
@@ -167,6 +171,6 @@ async function run({ quick, note }: BenchmarkOptions): Promise<Findings> {
 
 export const deployments: Benchmark = {
   about:
-    'calls of deployed entities against Restate, Rivet, workerd and one-row commits; the recovery from a killed agent; the memory of idle entities',
+    'calls of deployed entities against Restate, Rivet, workerd and one-row commits; the delay of watchers; the recovery from a killed agent; the memory of idle entities',
   run,
 };

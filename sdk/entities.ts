@@ -1,4 +1,4 @@
-import { deserialize, serialize } from 'node:v8';
+import { randomUUID } from 'node:crypto';
 
 import { type ActorDefinition, defineActor } from '#runtime/actor/actor.ts';
 import { Refusal } from '#runtime/actor/errors.ts';
@@ -13,8 +13,10 @@ import { createMemoryCluster } from '#runtime/cluster/memory/memory-cluster.ts';
 import { runTimers } from '#runtime/cluster/timers.ts';
 
 import { type EntityRef, entityRef } from './deployments/entity-ref.ts';
-import { afterDeletion, checkTimer } from './deployments/entity-rules.ts';
+import { afterDeletion, checkTimer, repeatedStep } from './deployments/entity-rules.ts';
 import { isGenerator, type PartSink, withParts } from './deployments/handler-parts.ts';
+import { decodeValue, encodeValue } from './deployments/message-values.ts';
+import { encodeState, SavedState } from './deployments/saved-state.ts';
 
 /** The cluster's entities and timers on a single node with one partition, stored in memory. */
 
@@ -24,10 +26,23 @@ import { isGenerator, type PartSink, withParts } from './deployments/handler-par
  */
 export interface Entity<State> {
   readonly id: string;
-  /** A copy of what was last saved before this start; undefined at first. */
+  /** A copy of what was last saved; undefined at first. Changes of the copy that are not saved are gone after the turn. */
   readonly state: State | undefined;
-  /** Stores a structured clone of the state. */
+  /** Identifies the current turn, and stays the same when a deployment retries it. Use it as an idempotency key for outside services. */
+  readonly turnId: string;
+  /**
+   * Stores a copy of the state. It may hold plain objects, arrays, primitive values, dates, bytes, maps, sets, regular expressions and errors.
+   *
+   * @throws {TypeError} with the path of any other value, such as a `URL` or an instance of a class
+   */
   save(state: State): Promise<void>;
+  /**
+   * Runs a recorded step. A deployment stores the result of `compute` before this resolves, and a retried turn gets that result without
+   * computing it again. A step that throws or is interrupted stores nothing.
+   *
+   * @throws if this turn already has a step of this name, or if `compute` saves, sends a message or sets a timer in a deployment
+   */
+  once<T>(name: string, compute: () => T | Promise<T>): Promise<T>;
   /**
    * Sets or replaces the timer of this name. When it is due, the entity is started if necessary and gets the ask `timerDue`, which is
    * retried if its handler fails. With `repeat`, it is due again `inMs` after each of its turns, also a failed one, until it is cancelled
@@ -203,6 +218,8 @@ function withEntity<P extends Protocol, State>(
       const sender: Sender = { name: `${key.kind}/${key.id}`, told: null };
       /** Null after `delete`, until the next message has started the entity again. */
       let current: Handlers | null = null;
+      let state = new SavedState(null);
+      let turn: { id?: string; steps?: Set<string> } = {};
 
       async function write(bytes: Uint8Array): Promise<void> {
         if (!(await store.write(key, { epoch, version: version++ }, bytes)))
@@ -217,12 +234,31 @@ function withEntity<P extends Protocol, State>(
 
       async function begin(saved: Uint8Array | null | undefined): Promise<Handlers> {
         let isDeleted = false;
+        state = new SavedState(saved?.length ? saved : null);
         const started = await actor.start(context, {
           id: key.id,
-          state: saved?.length ? (deserialize(saved) as State) : undefined,
-          async save(state) {
+          get state() {
+            return state.value as State | undefined;
+          },
+          get turnId() {
+            return (turn.id ??= randomUUID());
+          },
+          async save(value) {
             if (isDeleted) throw afterDeletion();
-            await write(serialize(state));
+            const bytes = encodeState(value);
+            state.saved(bytes, value);
+            await write(bytes);
+          },
+          async once(name, compute) {
+            const steps = (turn.steps ??= new Set());
+            if (steps.has(name)) throw repeatedStep(name);
+            steps.add(name);
+            try {
+              return decodeValue(encodeValue(await compute(), `once(${JSON.stringify(name)})`)) as never;
+            } catch (error) {
+              steps.delete(name);
+              throw error;
+            }
           },
           async setTimer(name, inMs, options) {
             checkName(actor.protocol, 'timerDue', 'ask');
@@ -235,6 +271,7 @@ function withEntity<P extends Protocol, State>(
           async delete() {
             isDeleted = true;
             current = null;
+            state.saved(null, undefined);
             await Promise.all([write(NO_BYTES), ...[...(allTimers.get(key.id)?.keys() ?? [])].map(cancelTimer)]);
           },
           get: (protocol, id) => refOf(directory, protocol, id, sender),
@@ -244,8 +281,11 @@ function withEntity<P extends Protocol, State>(
         return handlers;
       }
 
-      const handle = (name: string, payload: unknown): unknown =>
-        current === null ? begin(null).then((handlers) => handlers[name]?.(payload)) : current[name]?.(payload);
+      function handle(name: string, payload: unknown): unknown {
+        turn = {};
+        state.endTurn();
+        return current === null ? begin(null).then((handlers) => handlers[name]?.(payload)) : current[name]?.(payload);
+      }
 
       async function timerDue(due: TimerDue): Promise<unknown> {
         const fired = allTimers.get(key.id)?.get(due.timer);

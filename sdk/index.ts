@@ -50,6 +50,8 @@ export type {
   EntityStream,
   EntityStreamOptions,
   RemoteRef,
+  StateWatch,
+  WatchOptions,
 } from './deployments/deployments.ts';
 export type { JobDefinition } from './job-definition.ts';
 export type { Job, LogChunk, RetryOptions, ShardResult } from './job.ts';

@@ -22,6 +22,8 @@ export interface VersionRow {
   readonly copyOf?: number;
   readonly retryForSeconds?: number;
   readonly skipTrial?: boolean;
+  /** What the client was given, for the next version to inherit. */
+  readonly options?: Readonly<Record<string, unknown>>;
   readonly createdAt: number;
   readonly createdBy: string;
   /** The person to whom the deployment belongs. Default: `createdBy`. */
@@ -84,8 +86,8 @@ export interface MessageRow extends EntityName {
   readonly everyMs: number | null;
   /** The time of the first crash of its turn. */
   readonly failingSince: number | null;
-  /** The message `number` that a retried timer had in its first try. */
-  readonly turn: number | null;
+  /** The id of its turn, which a retry keeps. Null: its `number`. */
+  readonly turn: string | null;
   /** Why it was set aside. */
   readonly error: string | null;
 }
@@ -93,14 +95,25 @@ export interface MessageRow extends EntityName {
 /** The fields of a tell that has not been tried. */
 export const UNTRIED = { crashes: 0, timer: null, dueAt: null, everyMs: null, failingSince: null, turn: null, error: null } as const;
 
-/** The outcome of a call with an idempotency key. */
+export const turnOf = ({ turn, number }: MessageRow): string => turn ?? String(number);
+
+/** The outcome of a call with an idempotency key, or of an ask or a recorded step of a turn. */
 export interface CallRow {
   /** A hash of the entity and the key. */
   readonly key: string;
-  /** A hash of the message and its payload. */
+  /** A hash of a call's message and payload, or of an ask's entity and message. */
   readonly digest: string;
   readonly outcome: Outcome;
   readonly at: number;
+  /** The turn that made the ask or the step. */
+  readonly turn: string | null;
+  /** The payload and the reply of an ask, as text for people. */
+  readonly summary: string | null;
+}
+
+export interface RecordedAsk extends Pick<CallRow, 'key' | 'digest'> {
+  readonly turn: string;
+  readonly summary: string;
 }
 
 export interface Ownership {
@@ -129,6 +142,8 @@ export interface DeploymentCommit {
   /** Entities that lose their stored state and the timers that have not fired, but keep their messages. */
   readonly ended: readonly EntityName[];
   readonly calls: readonly CallRow[];
+  /** The turns whose asks and steps are deleted, except those in `calls`. */
+  readonly endedTurns: readonly string[];
 }
 
 export interface MessageQuery {
@@ -182,8 +197,10 @@ export interface DeploymentMethods {
     owner: Ownership,
     keys: readonly string[],
     apiKeys: readonly string[],
-  ): Promise<{ readonly calls: readonly CallRow[]; readonly revoked: readonly string[] }>;
-  /** Deletes at most `limit` calls from before this time, and returns their number. */
+  ): Promise<{ readonly calls: readonly Omit<CallRow, 'turn' | 'summary'>[]; readonly revoked: readonly string[] }>;
+  /** The stored asks of these turns, in the order of their keys. */
+  recordedAsks(owner: Ownership, turns: readonly string[]): Promise<readonly RecordedAsk[]>;
+  /** Deletes at most `limit` calls from before this time, and returns their number. Those of a stored message's turn stay. */
   pruneCalls(deployment: string, before: number, limit: number): Promise<number>;
   /** The coordinator that owns the deployment passes an `Ownership`. */
   deploymentMessages(of: Ownership | string, query: MessageQuery): Promise<readonly MessageRow[]>;

@@ -1,16 +1,20 @@
 import type { EntityKind, Outcome } from '#contract/deployments/turns.ts';
 import type { ErrorCode } from '#runtime/errors.ts';
 import { sha256 } from '#runtime/identity/digest.ts';
-import { currentVersion, type EntityName, UNTRIED } from '#store/deployments.ts';
+import { currentVersion, type EntityName, type RecordedAsk, UNTRIED } from '#store/deployments.ts';
 
 import type { DeploymentParts } from './deployment-parts.ts';
 import type { CallResult, ClientCall } from './deployment.protocol.ts';
+import { changedAsk, REPEAT_WAIT_MS, summaryOfAsk, type TurnRun, unrepeatedAsk } from './earlier-asks.ts';
 import { type ActiveEntity, type Message, nameOf } from './mailboxes.ts';
 
 /** A call of a client, or an ask that an entity sends during its turn. */
 export interface IncomingCall extends ClientCall {
   readonly to: EntityName;
-  readonly from: { readonly entity: ActiveEntity; readonly message: Message } | null;
+  /** `run` is set if the ask's key follows from its payload. */
+  readonly from: { readonly entity: ActiveEntity; readonly message: Message; readonly run: TurnRun | null } | null;
+  /** Until when a retried turn's ask with a new payload waits. Monotonic, ms. */
+  readonly heldUntil?: number;
   /** Shared by the calls of one request. A restart loses a call that is not stored, so a later one must not be stored either. */
   readonly request: { hasUnstored: boolean; readonly keyId?: string | undefined };
   readonly answer: (result: CallResult) => void;
@@ -20,17 +24,27 @@ export interface IncomingCall extends ClientCall {
 interface Pending {
   readonly digest: string;
   readonly isStored: boolean;
+  readonly ask: RecordedAsk | null;
   readonly answers: IncomingCall['answer'][];
 }
 
 const EMPTY_REPLY: Outcome = { type: 'reply', value: '' };
 
-const hashOf = (...parts: readonly string[]): string =>
+export const hashOf = (...parts: readonly string[]): string =>
   Buffer.from(sha256(Buffer.from(JSON.stringify(parts)))).toString('base64url', 0, 18);
 const rejected = (code: ErrorCode, message: string): CallResult => ({ type: 'rejected', code, message });
 
 /** The `turnId` of a client's call with this idempotency key. */
 export const turnIdOf = (deployment: string, to: EntityName, key: string): string => hashOf(deployment, nameOf(to), '', key);
+
+/** The stored key of an ask whose key follows from its payload. */
+export const askKeyOf = (deployment: string, { turnId }: Message, key: string): string => hashOf(deployment, turnId, 'ask', key);
+
+/** What a call with a known key must match. */
+function digestOf({ from, to, message, payload, payloadDigest = payload, key }: IncomingCall): string {
+  if (from === null) return key === null ? '' : hashOf(message, payloadDigest);
+  return from.run === null ? '' : hashOf(nameOf(to), message);
+}
 
 /** A kind is named by its protocol, or by an export. */
 export function kindOf(kinds: readonly EntityKind[], name: string): EntityKind | undefined {
@@ -41,7 +55,7 @@ export function kindOf(kinds: readonly EntityKind[], name: string): EntityKind |
 export class CallAdmission {
   readonly #parts: DeploymentParts;
   readonly #pending = new Map<string, Pending>();
-  #arrivals: IncomingCall[] = [];
+  readonly #arrivals: IncomingCall[] = [];
   #callsWithoutKey = 0;
 
   constructor(parts: DeploymentParts) {
@@ -57,9 +71,13 @@ export class CallAdmission {
     const { args, changes } = this.#parts;
     const arrivals = this.#arrivals.map((arrival) => {
       const { to, from, key } = arrival;
-      return { arrival, key: key === null ? null : hashOf(args.id, nameOf(to), from?.message.turnId ?? '', key) };
+      if (key === null) return { arrival, key };
+      if (!from?.run) return { arrival, key: hashOf(args.id, nameOf(to), from?.message.turnId ?? '', key) };
+      const askKey = askKeyOf(args.id, from.message, key);
+      from.run.asked.add(askKey);
+      return { arrival, key: askKey };
     });
-    this.#arrivals = [];
+    await this.#readEarlierAsks(this.#arrivals.splice(0));
     const unknown = arrivals.flatMap(({ key }) => (key === null || this.#pending.has(key) ? [] : key));
     const apiKeys = [...new Set(arrivals.flatMap(({ arrival }) => arrival.request.keyId ?? []))];
     const found = unknown.length + apiKeys.length === 0 ? null : await args.services.store.findCalls(changes.owner, unknown, apiKeys);
@@ -67,13 +85,15 @@ export class CallAdmission {
     const revoked = new Set<string | undefined>(found?.revoked);
     /** The entities for which a call has found no room. No later call may overtake that one. */
     const full = new Set<string>();
+    /** The entities for which each run has an ask that waits. */
+    const held = new Map<TurnRun, Set<string>>();
     for (const { arrival, key } of arrivals) {
-      // A turn that runs again may compute another payload for the same ask.
-      const digest = key === null || arrival.from !== null ? '' : hashOf(arrival.message, arrival.payload);
+      const digest = digestOf(arrival);
       const known = key === null ? undefined : (this.#pending.get(key) ?? stored.get(key));
       if (revoked.has(arrival.request.keyId)) arrival.answer(rejected('UNAUTHENTICATED', 'the key is unknown or revoked'));
-      else if (known === undefined) this.#enqueue(arrival, key, digest, full);
-      else if (known.digest !== digest)
+      else if (known === undefined) {
+        if (!this.#holdsBack(arrival, digest, held)) this.#enqueue(arrival, key, digest, full);
+      } else if (known.digest !== digest)
         arrival.answer(rejected('CONFLICT', 'this idempotency key was used for another message or payload'));
       else if ('outcome' in known) arrival.answer(known.outcome);
       else {
@@ -81,6 +101,35 @@ export class CallAdmission {
         known.answers.push(...this.#registerWaiter(arrival));
       }
     }
+  }
+
+  async #readEarlierAsks(arrivals: readonly IncomingCall[]): Promise<void> {
+    const { args, changes } = this.#parts;
+    const runs = new Map(
+      arrivals.flatMap(({ from }) => (from?.run && !from.run.earlier ? [[from.message.turnId, from.run] as const] : [])),
+    );
+    if (runs.size === 0) return;
+    const stored = await args.services.store.recordedAsks(changes.owner, [...runs.keys()]);
+    const asks = Map.groupBy([...stored, ...this.#pending.values().flatMap(({ ask }) => (ask ? [ask] : []))], ({ turn }) => turn);
+    for (const [turnId, run] of runs) run.earlier = asks.get(turnId) ?? [];
+  }
+
+  /** Whether a new ask is not admitted: it waits for the next round, is refused as a changed one, or its run has ended while it waited. */
+  #holdsBack(arrival: IncomingCall, digest: string, held: Map<TurnRun, Set<string>>): boolean {
+    const { from, to, message, payload } = arrival;
+    if (!from?.run) return false;
+    if (from.entity.queue[0]?.run !== from.run) return true;
+    const now = this.#parts.context.clock.now();
+    const { heldUntil = now + REPEAT_WAIT_MS } = arrival;
+    const unrepeated = unrepeatedAsk(from.run, digest);
+    // An ask must not overtake one that waits.
+    if (unrepeated === undefined && held.get(from.run)?.has(nameOf(to)) !== true) return false;
+    if (unrepeated !== undefined && now >= heldUntil) arrival.answer(changedAsk(nameOf(to), message, payload, unrepeated));
+    else {
+      held.set(from.run, (held.get(from.run) ?? new Set<string>()).add(nameOf(to)));
+      this.#arrivals.push({ ...arrival, heldUntil });
+    }
+    return true;
   }
 
   #kindOf({ to }: IncomingCall): EntityKind | undefined {
@@ -103,7 +152,7 @@ export class CallAdmission {
 
   #enqueue(arrival: IncomingCall, key: string | null, digest: string, full: Set<string>): void {
     const { changes, mailboxes, context } = this.#parts;
-    const { to, from, message, payload, request, answer } = arrival;
+    const { to, from, message, payload, isExact, request, answer } = arrival;
     const kind = this.#kindOf(arrival);
     const isAsk = kind?.asks.includes(message) === true;
     if (kind === undefined || !(isAsk || kind.tells.includes(message))) {
@@ -119,11 +168,13 @@ export class CallAdmission {
     const answers = this.#registerWaiter(arrival);
     if (answers.length === 0) return;
     request.hasUnstored ||= isAsk;
-    if (key !== null) this.#pending.set(key, { digest, isStored: !request.hasUnstored, answers });
+    const turn = from?.message.turnId ?? null;
+    const ask = from?.run && key !== null ? { key, digest, turn: from.message.turnId, summary: summaryOfAsk(payload) } : null;
+    if (key !== null) this.#pending.set(key, { digest, isStored: !request.hasUnstored, ask, answers });
     const settle = (outcome: Outcome): void => {
-      // A turn that is tried again may also try its crashed asks again.
-      if (key !== null && (from === null || outcome.type !== 'crash'))
-        changes.recordCall({ key, digest, outcome, at: context.clock.wall() });
+      // A turn that is tried again may also try its crashed asks again. A bad payload does not use up its key.
+      if (key !== null && outcome.type !== 'invalid' && (from === null || outcome.type !== 'crash'))
+        changes.recordCall({ key, digest, outcome, at: context.clock.wall(), turn, summary: ask && summaryOfAsk(payload, outcome) });
       changes.afterCommit(() => {
         if (key !== null) this.#pending.delete(key);
         for (const one of answers) one(outcome);
@@ -131,7 +182,7 @@ export class CallAdmission {
     };
     if (request.hasUnstored) {
       const turnId = key ?? `${changes.owner.stamp} ${(this.#callsWithoutKey += 1)}`;
-      return mailboxes.push(to, { name: message, payload, asJson: from === null, turnId, row: null, settle });
+      return mailboxes.push(to, { name: message, payload, asJson: from === null, isExact, turnId, row: null, settle });
     }
     mailboxes.pushStored(changes.add({ ...UNTRIED, kind: to.kind, id: to.id, message, payload }));
     settle(EMPTY_REPLY);

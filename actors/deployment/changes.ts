@@ -24,6 +24,8 @@ export class Changes {
   owner: Ownership;
   /** The earliest time at which a timer may be due. */
   nextDueAt = 0;
+  /** Is told each state after its commit; null if the entity was deleted. */
+  onState: (entity: EntityName, state: Uint8Array | null) => void = () => {};
   readonly #store: Pick<DeploymentMethods, 'commitDeployment'>;
   readonly #firstStamp: string;
   #commits = 0;
@@ -54,9 +56,10 @@ export class Changes {
     return this.#pending.entities;
   }
 
-  /** Stores a new message behind all earlier ones. */
+  /** Stores a new message behind all earlier ones. Unlike its number, the id of its turn is not reused after a failover or a deletion. */
   add(message: Omit<MessageRow, 'number'>): MessageRow {
-    const row = { ...message, number: (this.#lastNumber += 1) };
+    const number = (this.#lastNumber += 1);
+    const row = { ...message, number, turn: message.turn ?? `${this.#firstStamp}-${number}` };
     this.update(row);
     return row;
   }
@@ -101,6 +104,11 @@ export class Changes {
     this.#pending.calls.push(call);
   }
 
+  /** The turn will not run again, so its asks and steps are deleted. */
+  endTurn(turnId: string): void {
+    this.#pending.endedTurns.push(turnId);
+  }
+
   /** Adds run time, which is stored with the next other change. */
   addUsage(seconds: number): void {
     this.#seconds += seconds;
@@ -112,7 +120,8 @@ export class Changes {
 
   /** @throws what the store throws; the outcome is unknown then */
   async commit(): Promise<void> {
-    const { hasVersions, hasLimits, turns, entities, messages, removed, timers, deleted, ended, calls, callbacks } = this.#pending;
+    const { hasVersions, hasLimits, turns, entities, messages, removed, timers, deleted, ended, calls, endedTurns, callbacks } =
+      this.#pending;
     this.#pending = noChanges();
     // Even a turn that stores nothing is committed, so that a coordinator which has lost the deployment answers no read.
     const rows = entities.length + messages.size + removed.length + timers.size + deleted.length + ended.length + calls.length;
@@ -132,11 +141,14 @@ export class Changes {
         deleted,
         ended,
         calls,
+        endedTurns,
       });
       this.row = { ...this.row, ...size };
       this.owner = { ...this.owner, stamp };
       this.#seconds = 0;
     }
+    for (const change of entities) if (change.state !== null) this.onState(change, change.state);
+    for (const entity of [...ended, ...deleted]) this.onState(entity, null);
     for (const then of callbacks) then();
   }
 }
@@ -153,6 +165,7 @@ function noChanges() {
     deleted: [] as EntityName[],
     ended: [] as EntityName[],
     calls: [] as CallRow[],
+    endedTurns: [] as string[],
     callbacks: [] as (() => void)[],
   };
 }

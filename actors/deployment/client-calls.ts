@@ -10,7 +10,7 @@ import type { CallOrder, CallResult } from './deployment.protocol.ts';
 const MAX_ANSWER_LENGTH = 2 * MIB;
 
 /** The name under which entities of this kind are stored. @throws GridError NOT_FOUND, CONFLICT */
-function requireKind(row: DeploymentRow, name: string): string {
+export function requireKind(row: DeploymentRow, name: string): string {
   const current = currentVersion(row);
   const newest = row.versions?.[0];
   if (current === undefined && newest?.state === 'failed') {

@@ -5,12 +5,10 @@ import { checkParts } from '#actors/services/ownership/check-parts.ts';
 import { claimingOf, requireObjects } from '#actors/services/ownership/claim-objects.ts';
 import type { Services } from '#actors/services.ts';
 import { requireOwner } from '#actors/services/ownership/require-owner.ts';
-import type { Call, CallOutcomes, DeploymentSummary, NewVersion, Retried } from '#contract/api/deployments.ts';
+import type { Call, CallOutcomes, DeploymentSummary, InheritedOptions, NewVersion, Retried } from '#contract/api/deployments.ts';
 import { NEW_KEY_FIX } from '#contract/api/key-state.ts';
 import { type Caller, mayRead } from '#contract/api/owner-check.ts';
 import { personName } from '#contract/api/person.ts';
-import { sizeText } from '#contract/data/size-text.ts';
-import { MAX_VALUE_BYTES } from '#contract/deployments/limits.ts';
 import type { JobSpec } from '#contract/jobs/job-spec.ts';
 import { objectsOfSpec } from '#contract/jobs/spec-objects.ts';
 import type { Clock } from '#runtime/actor/host.ts';
@@ -20,8 +18,8 @@ import { currentVersion, deploymentOwner, type EntityName, type ListedDeployment
 import { partitionOf } from '#store/rules/partition.ts';
 
 import { kindOf } from './admission.ts';
-import type { CallResult, DeploymentRoutes, RetryPosition } from './deployment.protocol.ts';
-import { nameOf } from './mailboxes.ts';
+import { clientCallOf, outcomeOf } from './call-formats.ts';
+import type { DeploymentRoutes, RetryPosition, WatchOrder, WatchPage } from './deployment.protocol.ts';
 import { limitsOf, withLimits } from './versions.ts';
 
 export const ASK = { timeoutMs: 10_000 };
@@ -88,14 +86,6 @@ function checkSpec(spec: JobSpec): void {
     throw new GridError('BAD_SPEC', `a deployment may have at most ${MAX_WORKERS} workers`, { path: 'maxParallel', fix: 'lower it' });
 }
 
-function outcomeOf(entity: EntityName, { message }: Call, result: CallResult): CallOutcomes['outcomes'][number] {
-  if (result.type === 'reply')
-    return { ...(result.value !== '' && { reply: JSON.parse(result.value) as unknown }), ...(result.parts && { parts: result.parts }) };
-  if (result.type === 'rejected') return { error: { code: result.code, message: result.message } };
-  if (result.type === 'refusal') return { error: { code: 'ENTITY_REFUSED', message: result.message, refusal: result.code } };
-  return { error: { code: 'ENTITY_CRASHED', message: `${nameOf(entity)} crashed while it handled '${message}': ${result.message}` } };
-}
-
 /** The changes and calls of deployments that the API offers. The caller has checked that the key may use the tenant. */
 export class DeploymentService {
   readonly routes: DeploymentRoutes;
@@ -117,7 +107,7 @@ export class DeploymentService {
 
   /** Resolves when the version is stored. A worker loads the version afterwards. */
   async deploy(of: DeploymentName, version: NewVersion, by: Submitter, copyOf?: number): Promise<DeploymentSummary> {
-    const { id, anyPool, retryForSeconds, skipTrial } = version;
+    const { id, anyPool, retryForSeconds, skipTrial, options: inheritable } = version;
     const { byAdmin: wasByAdmin, ...unmarked }: JobSpec = version.spec;
     // A rollback (`copyOf`) counts as an admin's version only if the original did too.
     const byAdmin = by.role === 'admin' && (copyOf === undefined || wasByAdmin);
@@ -149,7 +139,11 @@ export class DeploymentService {
       throw new GridError('UNREACHABLE', 'no coordinator owns the deployment yet', { fix: 'try again in a few seconds' });
     await services.store.createDeployment({ id: deployment, tenant, name }, epoch);
     const order = { id, spec, createdBy: by.name, owner, ...(by.keyId !== undefined && { keyId: by.keyId }), ...(copyOf && { copyOf }) };
-    const options = { ...(retryForSeconds !== undefined && { retryForSeconds }), ...(skipTrial && { skipTrial }) };
+    const options = {
+      ...(retryForSeconds !== undefined && { retryForSeconds }),
+      ...(skipTrial && { skipTrial }),
+      ...(inheritable && { options: inheritable }),
+    };
     await this.routes(deployment).deploy({ ...order, ...options }, ASK);
     return summaryOf(await this.find(of), by);
   }
@@ -166,12 +160,26 @@ export class DeploymentService {
     const earlier = version === undefined ? loaded[1] : loaded.find((one) => one.version === version);
     if (earlier !== undefined) {
       const copy = { id, spec: withLimits(earlier.spec, limitsOf(row.versions ?? [])), retryForSeconds: earlier.retryForSeconds };
-      return this.deploy(of, copy, by, earlier.version);
+      return this.deploy(of, { ...copy, options: earlier.options }, by, earlier.version);
     }
     const lacks = version === undefined ? 'earlier version' : `version ${version}`;
     throw new GridError('CONFLICT', `cannot roll back ${of.name}: it has no ${lacks} that loaded successfully`, {
       fix: `\`corpgrid deployments show ${of.name}\` lists them`,
     });
+  }
+
+  /** @throws GridError NOT_FOUND */
+  async inheritedOptions(of: DeploymentName, by: Caller): Promise<InheritedOptions> {
+    const row = await this.find(of);
+    const from = currentVersion(row) ?? row.versions?.[0];
+    if (from === undefined) throw missing(of);
+    // A rollback copies the options of someone who may be another person.
+    const author = from.copyOf === undefined ? from : row.versions?.find(({ version, copyOf }) => version === from.copyOf && !copyOf);
+    return {
+      version: from.version,
+      options: from.options ?? {},
+      isOwn: author !== undefined && personName(author.createdBy) === personName(by.name),
+    };
   }
 
   async remove(of: DeploymentName): Promise<void> {
@@ -201,24 +209,26 @@ export class DeploymentService {
 
   /** @throws GridError UNAUTHENTICATED if the API key `keyId` has been revoked */
   async call(of: DeploymentName, entity: EntityName, calls: readonly Call[], timeoutMs: number, keyId?: string): Promise<CallOutcomes> {
-    const encoded = calls.map(({ message, payload, key = null }) => {
-      const text = payload === undefined ? '' : JSON.stringify(payload);
-      if (Buffer.byteLength(text) <= MAX_VALUE_BYTES) return { message, payload: text, key };
-      throw new GridError('TOO_LARGE', `a payload may have at most ${sizeText(MAX_VALUE_BYTES)} of JSON`, {
-        path: 'payload',
-        fix: 'send it in parts',
-      });
-    });
-    const order = { kind: entity.kind, id: entity.id, calls: encoded, timeoutMs, keyId };
+    const order = { kind: entity.kind, id: entity.id, calls: calls.map(clientCallOf), timeoutMs, keyId };
     const results = await this.routes(deploymentId(of))
       .call(order, { timeoutMs: timeoutMs + ASK.timeoutMs })
-      .catch(async (error: unknown) => {
-        if (isListed(error) && error.code === 'NOT_FOUND') await this.find(of);
-        throw error;
-      });
+      .catch((error: unknown) => this.#explain(of, error));
     const [first] = results;
     if (first?.type === 'rejected' && first.code === 'UNAUTHENTICATED')
       throw new GridError(first.code, first.message, { fix: NEW_KEY_FIX });
     return { outcomes: calls.flatMap((call, n) => (results[n] === undefined ? [] : outcomeOf(entity, call, results[n]))) };
+  }
+
+  /** One long poll for an entity's state. */
+  watch(of: DeploymentName, order: WatchOrder): Promise<WatchPage> {
+    return this.routes(deploymentId(of))
+      .watch(order, { timeoutMs: order.waitMs + ASK.timeoutMs })
+      .catch((error: unknown) => this.#explain(of, error));
+  }
+
+  /** Throws the error, or a clearer one if the deployment does not exist. */
+  async #explain(of: DeploymentName, error: unknown): Promise<never> {
+    if (isListed(error) && error.code === 'NOT_FOUND') await this.find(of);
+    throw error;
   }
 }

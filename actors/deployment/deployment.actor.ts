@@ -6,13 +6,15 @@ import { currentVersion, deploymentOwner, type EntityName } from '#store/deploym
 
 import { CallAdmission, kindOf, turnIdOf } from './admission.ts';
 import { Changes } from './changes.ts';
-import { takeCalls } from './client-calls.ts';
+import { requireKind, takeCalls } from './client-calls.ts';
 import type { DeploymentArgs, DeploymentParts } from './deployment-parts.ts';
-import { DeploymentProtocol } from './deployment.protocol.ts';
+import { DeploymentProtocol, type WatchOrder, type WatchPage } from './deployment.protocol.ts';
 import { Lanes } from './lanes.ts';
-import { Mailboxes, nameOf } from './mailboxes.ts';
+import { type ActiveEntity, Mailboxes, nameOf } from './mailboxes.ts';
+import { RecordedSteps } from './recorded-steps.ts';
 import { shownPayload } from './shown-payload.ts';
-import { fireTimers, loadMailboxes, resolveSetAside, retryPage } from './stored-messages.ts';
+import { StatePolls } from './state-polls.ts';
+import { discardRetried, fireTimers, loadMailboxes, resolveSetAside, retryPage } from './stored-messages.ts';
 import { Streams } from './streams.ts';
 import { Turns } from './turns.ts';
 import { withVersion } from './versions.ts';
@@ -37,7 +39,7 @@ const MISSING_DEPLOYMENT = {
 /**
  * One deployment (decision 0063). It works in rounds, and whatever arrives during a round shares the next one:
  *
- *   fire timers ▶ apply the workers' reports ▶ admit calls ▶ commit ▶ answer callers ▶ send batches to the workers
+ *   fire timers ▶ apply the workers' reports ▶ record steps ▶ admit calls ▶ commit ▶ answer callers ▶ send batches to the workers
  *
  * Any failure of the store is a crash, after which it reads the deployment again. Callers repeat their calls, and turns run again.
  */
@@ -62,6 +64,8 @@ export const deploymentActor = defineActor({
 class Deployment {
   readonly #parts: DeploymentParts;
   readonly #admission: CallAdmission;
+  readonly #steps: RecordedSteps;
+  readonly #polls: StatePolls;
   readonly #lanes: Lanes;
   /** The asks that were put off. They would otherwise end only at their deadlines if the actor stops. */
   readonly #deferredReplies = new Set<Reply<never>>();
@@ -71,7 +75,9 @@ class Deployment {
   constructor(parts: DeploymentParts) {
     this.#parts = parts;
     this.#admission = new CallAdmission(parts);
-    this.#lanes = new Lanes(parts, new Turns(parts, this.#admission));
+    this.#steps = new RecordedSteps(parts);
+    this.#polls = new StatePolls(parts);
+    this.#lanes = new Lanes(parts, new Turns(parts, this.#admission, this.#steps));
     parts.context.onStop(() => {
       const moving = new GridError('UNREACHABLE', 'the deployment is restarting, or moving to another coordinator', { fix: 'try again' });
       for (const reply of this.#deferredReplies) reply.reject(moving);
@@ -99,6 +105,7 @@ class Deployment {
         const kind = kindOf(currentVersion(changes.row)?.kinds ?? [], order.kind)?.name ?? order.kind;
         return this.#answerLater((answer) => streams.read(turnIdOf(args.id, { kind, id: order.id }, order.key), order, answer));
       },
+      watch: (order) => this.#watch(order),
       deploy: (order) =>
         this.#commitChange(() => {
           const { versions, name } = changes.row;
@@ -117,7 +124,12 @@ class Deployment {
         return this.#answerLater<void>((answer) => this.#removals.push(answer));
       },
       removeEntity: (entity) => this.#commitChange(() => this.#removeEntity(entity)),
-      resolve: ({ number, action }) => this.#commitChange(() => resolveSetAside(this.#parts, number, action)),
+      resolve: ({ number, action }) =>
+        this.#commitChange(async () => {
+          const abandon = (entity: ActiveEntity): void => this.#lanes.abandon(entity);
+          if (action === 'retry' || !(await discardRetried(this.#parts, number, abandon)))
+            await resolveSetAside(this.#parts, number, action);
+        }),
       retryPage: (position) => this.#commitChange(() => retryPage(this.#parts, position)),
       setLimits: ({ entities = changes.row.limits.entities, bytes = changes.row.limits.bytes }) =>
         this.#commitChange(() => changes.setLimits({ entities, bytes })),
@@ -126,7 +138,12 @@ class Deployment {
         entities.map((entity) => {
           const { queue = [] } = mailboxes.find(entity) ?? {};
           const first = queue.slice(0, shown).map(({ name, payload, row }) => {
-            return { message: name, payload: shownPayload(payload), crashes: row?.crashes ?? 0 };
+            return {
+              message: name,
+              payload: shownPayload(payload),
+              crashes: row?.crashes ?? 0,
+              ...(row !== null && row.crashes > 0 && { number: row.number }),
+            };
           });
           return { queued: queue.length, first };
         }),
@@ -138,11 +155,22 @@ class Deployment {
     if (changes.row.versions === null) return;
     await fireTimers(this.#parts);
     await this.#lanes.settle();
+    await this.#steps.answer();
     await this.#admission.admit();
     await changes.commit();
     await this.#lanes.dispatch();
     const isWaiting = mailboxes.queued > 0 || changes.row.versions[0]?.state === 'loading';
     this.#wakeIn(Math.min(isWaiting ? TICK_MS : UPKEEP_MS, Math.max(changes.nextDueAt - context.clock.wall(), isWaiting ? 10 : 0)));
+  }
+
+  async #watch(given: WatchOrder): Promise<WatchPage> {
+    const { changes } = this.#parts;
+    this.#requireVersions();
+    const order = { ...given, kind: requireKind(changes.row, given.kind) };
+    const pageOf = (state: WatchPage['state']): WatchPage => ({ state, owner: deploymentOwner(changes.row) ?? '' });
+    const state = await this.#polls.newerThan(order);
+    if (state !== null || order.waitMs === 0) return pageOf(state);
+    return this.#answerLater((answer) => this.#polls.wait(order, order.waitMs, (next) => answer(pageOf(next))));
   }
 
   #wakeIn(ms: number): void {

@@ -1,4 +1,4 @@
-import type { LimitsChange, Retried } from '#contract/api/deployments.ts';
+import type { LimitsChange, Retried, WatchedState } from '#contract/api/deployments.ts';
 import type { Outcome } from '#contract/deployments/turns.ts';
 import { ask, protocol, tell } from '#runtime/actor/protocol.ts';
 import type { Ref } from '#runtime/actor/ref.ts';
@@ -7,8 +7,12 @@ import type { EntityName, MessageRow, VersionRow } from '#store/deployments.ts';
 
 export interface ClientCall {
   readonly message: string;
-  /** JSON, or empty. */
+  /** An encoded value. */
   readonly payload: string;
+  /** Stands for a structured clone, whose bytes may differ when a client repeats its call. */
+  readonly payloadDigest?: string | undefined;
+  /** The client also reads structured clones. */
+  readonly isExact?: true | undefined;
   readonly key: string | null;
 }
 
@@ -37,7 +41,19 @@ export interface PartsPage {
   readonly values: readonly string[];
 }
 
-export type QueuedMessage = Pick<MessageRow, 'message' | 'payload' | 'crashes'>;
+/** Asks for an entity's committed state, and waits while that has the version `known`. */
+export interface WatchOrder extends EntityName {
+  readonly known: string | null;
+  readonly waitMs: number;
+}
+
+/** `state` is null if it has not changed. `owner` is the person to whom the deployment belongs. */
+export interface WatchPage {
+  readonly state: WatchedState | null;
+  readonly owner: string;
+}
+
+export type QueuedMessage = Pick<MessageRow, 'message' | 'payload' | 'crashes'> & { readonly number?: number };
 
 export interface DeploymentStatus {
   readonly queued: number;
@@ -52,7 +68,10 @@ export interface RetryPosition {
   readonly full: readonly string[];
 }
 
-export type VersionOrder = Pick<VersionRow, 'id' | 'spec' | 'copyOf' | 'retryForSeconds' | 'skipTrial' | 'createdBy' | 'owner' | 'keyId'>;
+export type VersionOrder = Pick<
+  VersionRow,
+  'id' | 'spec' | 'copyOf' | 'retryForSeconds' | 'skipTrial' | 'options' | 'createdBy' | 'owner' | 'keyId'
+>;
 
 /** Asks that change something are answered after their commit. */
 export const DeploymentProtocol = protocol('deployment', {
@@ -60,6 +79,7 @@ export const DeploymentProtocol = protocol('deployment', {
   call: ask<CallOrder, readonly CallResult[]>(),
   /** A long poll beside `call`. */
   parts: ask<PartsOrder, PartsPage>(),
+  watch: ask<WatchOrder, WatchPage>(),
   /** Adds a version, which takes over once a worker has loaded it. */
   deploy: ask<VersionOrder>(),
   /** Gives all versions another owner, and the key with which they call models. */
@@ -67,7 +87,7 @@ export const DeploymentProtocol = protocol('deployment', {
   /** Resolves when all the deployment's rows and jobs are gone. */
   remove: ask(),
   removeEntity: ask<EntityName>(),
-  /** Queues a message that was set aside after repeated crashes again, or discards it. */
+  /** Queues a message that was set aside after repeated crashes again, or discards it or one that is being retried. */
   resolve: ask<{ readonly number: number; readonly action: 'retry' | 'discard' }>(),
   /** Queues a page of such messages again. `next` is null after the last page. */
   retryPage: ask<RetryPosition, Retried & { readonly next: RetryPosition | null }>(),

@@ -35,7 +35,7 @@ export async function followParts(deployments: DeploymentService, of: Deployment
     if (run === null) return;
     if (run !== at.run && at.sent > 0) listener.restart();
     if (run !== at.run) at.sent = 0;
-    if (first === at.sent) for (const value of values) listener.part(JSON.parse(value || 'null'), `${run}.${(at.sent += 1)}`);
+    if (first === at.sent) for (const value of values) listener.part(value, `${run}.${(at.sent += 1)}`);
     at.run = run;
     at.from = first + values.length;
   }

@@ -23,7 +23,7 @@ import { type ShardResult, WorkerJob } from './worker-job.ts';
 
 const MAX_STEPS = 1_000;
 const MAX_STEP_MESSAGES = 1_000;
-const MESSAGE_OVERHEAD_LENGTH = 40;
+const MESSAGE_OVERHEAD_LENGTH = 70;
 /** A batch takes no further message or answer once it has this many characters of them. */
 const MAX_BATCH_LENGTH = 1024 * 1024;
 /** A worker is suspended after two idle seconds, and the timeouts of its asks with it. */
@@ -229,7 +229,7 @@ export class WorkerLane {
   }
 
   #batchOf(steps: readonly Step[], runsToEnd: boolean): Batch {
-    return { steps, turnMs: this.version.spec.limits.timeoutSeconds * 1_000, runsToEnd };
+    return { steps, now: this.#parts.context.clock.wall(), turnMs: this.version.spec.limits.timeoutSeconds * 1_000, runsToEnd };
   }
 
   #enter(phase: WorkerLane['phase']): void {
@@ -241,10 +241,10 @@ export class WorkerLane {
 /** A fired timer is not sent behind another message, whose turn may cancel it. */
 function messagesOf({ queue, isSuspect, runsToEnd }: ActiveEntity, budget: { length: number }): Step['messages'] {
   const messages = [];
-  for (const { name, payload, asJson, row } of queue.slice(0, isSuspect || runsToEnd ? 1 : MAX_STEP_MESSAGES)) {
+  for (const { name, payload, turnId, asJson, isExact, row } of queue.slice(0, isSuspect || runsToEnd ? 1 : MAX_STEP_MESSAGES)) {
     if (messages.length > 0 && (budget.length <= 0 || typeof row?.timer === 'string')) break;
-    messages.push({ name, payload, asJson });
-    budget.length -= payload.length + name.length + MESSAGE_OVERHEAD_LENGTH;
+    messages.push({ name, payload, turnId, asJson, isExact });
+    budget.length -= payload.length + name.length + turnId.length + MESSAGE_OVERHEAD_LENGTH;
   }
   return messages;
 }

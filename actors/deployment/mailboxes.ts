@@ -2,7 +2,9 @@ import type { Delivery, Outcome } from '#contract/deployments/turns.ts';
 import { MIB } from '#contract/primitives.ts';
 import type { Clock } from '#runtime/actor/host.ts';
 import { AskGraph } from '#runtime/cluster/ask-graph.ts';
-import type { EntityName, MessageRow } from '#store/deployments.ts';
+import { type EntityName, type MessageRow, turnOf } from '#store/deployments.ts';
+
+import type { TurnRun } from './earlier-asks.ts';
 
 /**
  * The entities that have messages, and those messages. An idle entity is not here, and no entity's state is.
@@ -15,10 +17,11 @@ import type { EntityName, MessageRow } from '#store/deployments.ts';
 /** The limits of all mailboxes of a deployment together. */
 export const MAX_QUEUED = 100_000;
 export const MAX_QUEUED_BYTES = 128 * MIB;
+const ANSWER_OVERHEAD_LENGTH = 1_000;
+/** Answers that a worker has received stay in memory up to this size, in case the turn runs again. The rest are read from the store. */
+const KEPT_ANSWER_LENGTH = 1024 * 1024;
 
 export interface Message extends Delivery {
-  /** Identical for every run of the message's turn, also after a restart. The keys of the turn's asks are derived from it. */
-  readonly turnId: string;
   /** A tell or a timer is stored until its turn is committed. */
   row: MessageRow | null;
   /** An ask is not stored, because its caller repeats it. Nor is a tell behind it in the same request. */
@@ -26,6 +29,17 @@ export interface Message extends Delivery {
   /** The answers to the asks of its turn, and how many of them the worker has. */
   answers: (readonly [key: string, outcome: Outcome])[];
   sentAnswers: number;
+  run: TurnRun | null;
+}
+
+/** Queues an answer for the worker that has the message's turn. */
+export function addAnswer(message: Message, key: string, outcome: Outcome): void {
+  const lengthOf = (one: Outcome): number => (one.type === 'reply' ? one.value : ('thrown' in one && one.thrown) || '').length;
+  if (message.answers.reduce((sum, [, one]) => sum + lengthOf(one) + ANSWER_OVERHEAD_LENGTH, 0) > KEPT_ANSWER_LENGTH) {
+    message.answers.splice(0, message.sentAnswers);
+    message.sentAnswers = 0;
+  }
+  message.answers.push([key, outcome]);
 }
 
 export interface ActiveEntity extends EntityName {
@@ -70,7 +84,7 @@ export class Mailboxes {
     return this.queued + messages <= share * MAX_QUEUED && this.#bytes + bytes <= share * MAX_QUEUED_BYTES;
   }
 
-  push({ kind, id }: EntityName, message: Omit<Message, 'answers' | 'sentAnswers'>): void {
+  push({ kind, id }: EntityName, message: Omit<Message, 'answers' | 'sentAnswers' | 'run'>): void {
     const name = nameOf({ kind, id });
     let entity = this.#active.get(name);
     if (entity === undefined) {
@@ -78,13 +92,13 @@ export class Mailboxes {
       this.#active.set(name, entity);
       this.ready.add(entity);
     }
-    entity.queue.push({ ...message, answers: [], sentAnswers: 0 });
+    entity.queue.push({ ...message, answers: [], sentAnswers: 0, run: null });
     this.queued += 1;
     this.#bytes += message.payload.length;
   }
 
   pushStored(row: MessageRow): void {
-    this.push(row, { name: row.message, payload: row.payload, asJson: false, turnId: String(row.turn ?? row.number), row, settle: null });
+    this.push(row, { name: row.message, payload: row.payload, asJson: false, turnId: turnOf(row), row, settle: null });
   }
 
   take(entity: ActiveEntity, at: number): void {
@@ -96,6 +110,7 @@ export class Mailboxes {
   /** No worker has the entity any more. */
   release(entity: ActiveEntity): void {
     entity.inFlight = 0;
+    if (entity.queue[0]) entity.queue[0].run = null;
     entity.readyAt = this.#clock.now();
     this.asks.remove(entity.name);
     this.ready.delete(entity);

@@ -1,5 +1,5 @@
 import { backoffMs } from '#runtime/actor/backoff.ts';
-import type { MessageRow } from '#store/deployments.ts';
+import { type MessageRow, turnOf } from '#store/deployments.ts';
 import { storableText } from '#store/rules/storable-text.ts';
 
 /**
@@ -26,5 +26,5 @@ export function afterCrash(row: MessageRow, error: string, now: number, retryFor
   if (row.everyMs !== null && (isOver || dueAt >= nextPeriod))
     return { ...failed, dueAt: Math.max(now, nextPeriod), failingSince: null, turn: null };
   if (isOver) return { ...failed, error: storableText(error) };
-  return row.timer === null ? failed : { ...failed, dueAt, turn: row.turn ?? row.number };
+  return row.timer === null ? failed : { ...failed, dueAt, turn: turnOf(row) };
 }

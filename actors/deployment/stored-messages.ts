@@ -5,7 +5,7 @@ import type { MessageRow } from '#store/deployments.ts';
 
 import type { DeploymentParts } from './deployment-parts.ts';
 import type { RetryPosition } from './deployment.protocol.ts';
-import { nameOf } from './mailboxes.ts';
+import { type ActiveEntity, nameOf } from './mailboxes.ts';
 
 /**
  * Moves stored messages into the mailboxes: those that were queued before a restart, timers that are due, and those that were set aside
@@ -39,12 +39,28 @@ export async function fireTimers({ args, changes, context, mailboxes }: Deployme
 }
 
 /**
- * Puts a message that was set aside back into its mailbox. A message that is retried keeps its number, and so the keys of its turn's asks.
+ * Puts a message that was set aside back into its mailbox. A message that is retried keeps the id of its turn, and so its asks and steps.
  */
 function queueAgain({ changes, mailboxes }: DeploymentParts, row: MessageRow): void {
   const retried = { ...row, crashes: 0, timer: null, failingSince: null, error: null };
   changes.update(retried);
   mailboxes.pushStored(retried);
+}
+
+/** Discards a message that is still in its mailbox after a crash. Returns false if there is none with this number. */
+export async function discardRetried(
+  { args, changes, mailboxes }: DeploymentParts,
+  number: number,
+  abandon: (entity: ActiveEntity) => void,
+): Promise<boolean> {
+  const [row] = await args.services.store.deploymentMessages(changes.owner, { which: 'queued', after: number - 1, limit: 1 });
+  const entity = row && mailboxes.find(row);
+  if (row?.number !== number || row.crashes === 0 || entity?.queue[0]?.row?.number !== number) return false;
+  abandon(entity);
+  mailboxes.take(entity, 0);
+  mailboxes.release(entity);
+  changes.remove(row);
+  return true;
 }
 
 /** @throws GridError NOT_FOUND */

@@ -6,16 +6,14 @@ import { evictOldest } from '#runtime/evict-oldest.ts';
 import { currentVersion, UNTRIED } from '#store/deployments.ts';
 import { storableText } from '#store/rules/storable-text.ts';
 
-import type { CallAdmission } from './admission.ts';
+import { askKeyOf, type CallAdmission } from './admission.ts';
 import type { DeploymentParts } from './deployment-parts.ts';
 import type { CallResult } from './deployment.protocol.ts';
-import { type ActiveEntity, type Message, nameOf } from './mailboxes.ts';
+import { type ActiveEntity, addAnswer, type Message, nameOf } from './mailboxes.ts';
+import type { RecordedSteps } from './recorded-steps.ts';
 import { afterCrash, BACKOFF } from './retries.ts';
 
 const MAX_CRASHING_ENTITIES = 10_000;
-const ANSWER_OVERHEAD_LENGTH = 1_000;
-/** Answers that a worker has received stay in memory up to this size, in case the turn runs again. The rest are read from the store. */
-const KEPT_ANSWER_LENGTH = 1024 * 1024;
 
 type Crash = Extract<Outcome, { type: 'crash' }>;
 
@@ -24,8 +22,9 @@ export const crashOf = (message: string): Crash => ({ type: 'crash', message, st
 const bytesOf = (messages: readonly { readonly payload: string }[]): number =>
   messages.reduce((sum, { payload }) => sum + payload.length, 0);
 
-function isJson(text: string): boolean {
-  return text === '' || parseJson(text) !== undefined;
+/** Whether the value may go to the caller of this message. */
+function isReadable(text: string, message: Message | undefined): boolean {
+  return text === '' || (message?.isExact === true && text.startsWith('~')) || parseJson(text) !== undefined;
 }
 
 /** Whether these turns need a row for their entity. */
@@ -38,7 +37,8 @@ export function storesEntity({ turns, state, deleted }: Omit<Progress, 'tag'>): 
 export function defectOf(entity: ActiveEntity, { turns, open, deleted }: Progress, kinds: readonly EntityKind[]): string | null {
   if (turns.length + Number(open !== undefined) > entity.inFlight) return 'it has more turns than messages';
   if (deleted && (open !== undefined || (turns.at(-1)?.outcome.type ?? 'crash') === 'crash')) return 'no last turn has deleted the entity';
-  if ([...turns, open].some((turn) => turn?.parts?.values.every(isJson) === false)) return 'a part is not JSON';
+  if ([...turns, open].some((turn, n) => turn?.parts?.values.every((part) => isReadable(part, entity.queue[n])) === false))
+    return 'a part is not JSON';
   const kindOf = (name: string): EntityKind | undefined => kinds.find((kind) => kind.name === name);
   if (open?.requests.some(({ kind, message }) => kindOf(kind)?.asks.includes(message) !== true))
     return 'an open turn sends something other than an ask of the deployment';
@@ -46,7 +46,7 @@ export function defectOf(entity: ActiveEntity, { turns, open, deleted }: Progres
     const { asJson, row } = entity.queue[n] ?? {};
     if (outcome.type === 'crash' && (n < turns.length - 1 || open !== undefined)) return 'an entity went on after a crash';
     if (outcome.type === 'refusal' && row !== null) return 'it refuses a message without a caller';
-    if (outcome.type === 'reply' && asJson === true && !isJson(outcome.value)) return 'a reply is not JSON';
+    if (outcome.type === 'reply' && asJson === true && !isReadable(outcome.value, entity.queue[n])) return 'a reply is not JSON';
     if (tells.some(({ kind, message }) => kindOf(kind)?.tells.includes(message) !== true))
       return 'it sends a tell that the deployment lacks';
     if (timers.some(({ inMs }) => inMs !== null) && kindOf(entity.kind)?.asks.includes('timerDue') !== true)
@@ -64,11 +64,13 @@ function answerOf(result: CallResult): Outcome {
 export class Turns {
   readonly #parts: DeploymentParts;
   readonly #admission: CallAdmission;
+  readonly #steps: RecordedSteps;
   /** By entity: its crashed and postponed turns since its last good one, and the end of its backoff. It outlasts an empty mailbox. */
   readonly #crashing = new Map<string, { readonly crashes: number; readonly until: number }>();
   #postponed = { reason: '', until: -Infinity };
 
-  constructor(parts: DeploymentParts, admission: CallAdmission) {
+  constructor(parts: DeploymentParts, admission: CallAdmission, steps: RecordedSteps) {
+    this.#steps = steps;
     this.#parts = parts;
     this.#admission = admission;
   }
@@ -108,18 +110,22 @@ export class Turns {
 
   /** Call it only for a report without a defect or an overflow. */
   apply(entity: ActiveEntity, progress: Omit<Progress, 'tag'>, device: string | null): void {
-    const { changes, context, mailboxes, streams } = this.#parts;
+    const { args, changes, context, mailboxes, streams } = this.#parts;
     const { turns, state, preview = '', open, deleted } = progress;
     const at = context.clock.wall();
     const crash = turns.map(({ outcome }) => outcome).find((outcome) => outcome.type === 'crash');
-    const ended = turns.length - Number(crash !== undefined);
+    const handled = turns.filter(({ outcome }) => outcome.type !== 'invalid').length;
+    const ended = handled - Number(crash !== undefined);
     for (const turn of turns) {
       const [message] = entity.queue;
       if (message === undefined) throw new Error(`${entity.name} has no message for a turn`);
       streams.add(message.turnId, turn.parts);
       if (turn.outcome.type === 'crash') this.#crashed(entity, message, turn.outcome);
-      else this.#ended(entity, message, turn);
-      if (turn.outcome.type !== 'crash' && !deleted) this.#setTimers(entity, message, turn);
+      else if (turn.outcome.type === 'invalid') this.#invalid(entity, message, turn.outcome);
+      else {
+        this.#ended(entity, message, turn);
+        if (!deleted) this.#setTimers(entity, message, turn);
+      }
     }
     if (turns.length > 0) {
       Object.assign(entity, { inFlight: entity.inFlight - turns.length, isSuspect: false, runsToEnd: false });
@@ -128,7 +134,7 @@ export class Turns {
     if (deleted) {
       this.#dropFiredTimers(entity, () => true);
       changes.endEntity(entity, ended);
-    } else if (turns.length > 0) {
+    } else if (handled > 0) {
       changes.changeEntity({
         kind: entity.kind,
         id: entity.id,
@@ -144,6 +150,9 @@ export class Turns {
     const [message] = entity.queue;
     if (open === undefined || message === undefined) return mailboxes.release(entity);
     streams.add(message.turnId, open.parts);
+    message.run ??= { asked: new Set() };
+    for (const key of open.reused ?? []) message.run.asked.add(askKeyOf(args.id, message, key));
+    for (const step of open.steps ?? []) this.#steps.request(message, step);
     for (const request of open.requests) this.#request(entity, message, request);
   }
 
@@ -152,8 +161,16 @@ export class Turns {
     this.#crashing.delete(entity.name);
     mailboxes.take(entity, 0);
     if (message.row !== null) changes.remove(message.row);
+    if (message.run !== null || (message.row?.crashes ?? 0) > 0) changes.endTurn(message.turnId);
     message.settle?.(outcome);
     for (const tell of tells) mailboxes.pushStored(changes.add({ ...UNTRIED, ...tell }));
+  }
+
+  /** A stored message has no caller to tell, and a retry would fail too, so it is set aside. */
+  #invalid(entity: ActiveEntity, { row, settle }: Message, outcome: Extract<Outcome, { type: 'invalid' }>): void {
+    this.#parts.mailboxes.take(entity, 0);
+    settle?.(outcome);
+    if (row !== null) this.#parts.changes.update({ ...row, error: storableText(`${outcome.path}: ${outcome.message}`) });
   }
 
   #setTimers(entity: ActiveEntity, { row }: Message, { timers }: Turn): void {
@@ -198,18 +215,9 @@ export class Turns {
     if (message.row?.error !== null || message.row.dueAt !== null) mailboxes.take(entity, 0);
   }
 
-  #request(entity: ActiveEntity, message: Message, { kind, id, key, ...sent }: Request): void {
-    const answer = (result: CallResult): void => {
-      const kept = message.answers.reduce(
-        (sum, [, outcome]) => sum + (outcome.type === 'reply' ? outcome.value.length : 0) + ANSWER_OVERHEAD_LENGTH,
-        0,
-      );
-      if (kept > KEPT_ANSWER_LENGTH) {
-        message.answers.splice(0, message.sentAnswers);
-        message.sentAnswers = 0;
-      }
-      message.answers.push([key, answerOf(result)]);
-    };
-    this.#admission.arrive({ ...sent, key, to: { kind, id }, from: { entity, message }, request: { hasUnstored: true }, answer });
+  #request(entity: ActiveEntity, message: Message, { kind, id, key, byPayload, ...sent }: Request): void {
+    const answer = (result: CallResult): void => addAnswer(message, key, answerOf(result));
+    const from = { entity, message, run: byPayload ? message.run : null };
+    this.#admission.arrive({ ...sent, key, to: { kind, id }, from, request: { hasUnstored: true }, answer });
   }
 }

@@ -104,8 +104,8 @@ export function printEntity(entity: EntityDetail): void {
   if (lastCrash !== null) print(`last crash, at ${timeOf(lastCrash.at)}: ${lastCrash.error}`);
   section(
     `mailbox (${entity.queued})`,
-    ['MESSAGE', 'PAYLOAD', 'CRASHES'],
-    entity.mailbox.map((one) => [one.message, short(one.payload), one.crashes]),
+    ['MESSAGE', 'PAYLOAD', 'CRASHES', 'NUMBER'],
+    entity.mailbox.map((one) => [one.message, short(one.payload), one.crashes, one.number ?? '']),
   );
   section(
     'timers',

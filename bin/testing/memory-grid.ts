@@ -8,7 +8,7 @@ import type { Host } from '#runtime/actor/host.ts';
 import { sha256Hex } from '#runtime/identity/digest.ts';
 import { blockNetwork } from '#sdk/deployments/block-network.ts';
 import { TurnRunner } from '#sdk/deployments/turn-runner.ts';
-import { commitTo, deploymentReads, listed, type MemoryDeployment, type Writer } from '#store/rules/memory-deployments.ts';
+import { commitTo, deploymentReads, listed, type MemoryDeployment, oldCalls, type Writer } from '#store/rules/memory-deployments.ts';
 import { partitionOf } from '#store/rules/partition.ts';
 import type { Store } from '#store/store.ts';
 
@@ -42,8 +42,7 @@ function storeOf(rows: MemoryDeployment, jobs: ReadonlyMap<string, unknown>): Pa
     findDeployment: async () => listed(rows),
     commitDeployment: async (_owner, commit) => commitTo(DIRECT_WRITER, rows, commit),
     findCalls: async (_owner, keys) => ({ calls: keys.flatMap((key) => rows.calls.get(key) ?? []), revoked: [] }),
-    pruneCalls: async (_deployment, before) =>
-      [...rows.calls.values()].filter(({ key, at }) => at < before && rows.calls.delete(key)).length,
+    pruneCalls: async (_deployment, before) => oldCalls(rows, before).filter(({ key }) => rows.calls.delete(key)).length,
     deploymentJobs: async () => Array.from(jobs.keys(), (id) => ({ id, isOpen: true })),
     findJob: async () => null,
     grantObjects: async () => {},

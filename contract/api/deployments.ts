@@ -2,7 +2,7 @@ import { z } from 'zod';
 
 import { LogStream } from '../agent/attempt-report.ts';
 import { MAX_RETRY_DAYS, MAX_WAIT_MS } from '../deployments/limits.ts';
-import { EntityKind, Name } from '../deployments/turns.ts';
+import { EntityKind, Name, Storable } from '../deployments/turns.ts';
 import { JobSpec } from '../jobs/job-spec.ts';
 import { DeviceId, JobId } from '../primitives.ts';
 
@@ -11,6 +11,13 @@ import { DeviceId, JobId } from '../primitives.ts';
 export const MAX_CALLS = 1_000;
 
 export const DeploymentName = z.string().regex(/^[a-z0-9][a-z0-9_-]{0,62}$/, 'expected at most 63 lower-case letters, digits, - and _');
+
+/** The options of `grid.deploy` that the next version inherits. Only clients read them. */
+const VersionOptions = z.record(z.string(), z.unknown());
+
+/** The options of the current version, or else of the newest. `isOwn`: the caller has deployed that version. */
+export const InheritedOptions = z.strictObject({ version: z.number().int(), options: VersionOptions, isOwn: z.boolean() });
+export type InheritedOptions = z.infer<typeof InheritedOptions>;
 
 /**
  * The client chooses `id`, so that a repeated request creates one version. The deployment keeps its `constraints.trusted` and
@@ -28,6 +35,7 @@ export const NewVersion = z.strictObject({
     .optional(),
   /** The version takes over without being started on stored states first. */
   skipTrial: z.boolean().optional(),
+  options: VersionOptions.optional(),
 });
 export type NewVersion = z.infer<typeof NewVersion>;
 
@@ -130,7 +138,10 @@ export type SetAsideMessage = z.infer<typeof SetAsideMessage>;
 /** Each list has its first 100 entries. */
 export const EntityDetail = EntitySummary.extend({
   state: DisplayJson.nullable(),
-  mailbox: z.array(z.strictObject({ message: z.string(), payload: DisplayJson, crashes: z.number().int() })),
+  /** A stored message that has crashed has a `number`, by which it can be discarded. */
+  mailbox: z.array(
+    z.strictObject({ message: z.string(), payload: DisplayJson, crashes: z.number().int(), number: z.number().int().optional() }),
+  ),
   /** `everyMs`: the period of one that repeats. `crashes`: its failed turns in a row. */
   timers: z.array(
     z.strictObject({ name: z.string(), dueAt: z.number(), everyMs: z.number().optional(), crashes: z.number().int().optional() }),
@@ -149,32 +160,69 @@ export type DeploymentLogs = z.infer<typeof DeploymentLogs>;
 export const IdempotencyKey = z.string().min(1).max(255);
 const TimeoutMs = z.number().int().min(1).max(MAX_WAIT_MS).default(60_000);
 
+/**
+ * The SDK's form of a payload, which replaces `payload`: `text` is an encoded value, and `digest` identifies a structured clone. The outcome
+ * and the parts are then encoded too, with `asJson` only as JSON.
+ */
+const Encoded = z.strictObject({ text: Storable, digest: z.string().max(100).optional(), asJson: z.literal(true).optional() });
+
 /** `key` replaces the header `Idempotency-Key`, which can hold only ASCII. */
-export const OneCall = z.strictObject({ payload: z.unknown().optional(), key: IdempotencyKey.optional(), timeoutMs: TimeoutMs });
+export const OneCall = z.strictObject({
+  payload: z.unknown().optional(),
+  encoded: Encoded.optional(),
+  key: IdempotencyKey.optional(),
+  timeoutMs: TimeoutMs,
+});
 export const CallReply = z.strictObject({ reply: z.unknown() });
 
-export const Call = z.strictObject({ message: Name, payload: z.unknown().optional(), key: IdempotencyKey.optional() });
+export const Call = z.strictObject({
+  message: Name,
+  payload: z.unknown().optional(),
+  encoded: Encoded.optional(),
+  key: IdempotencyKey.optional(),
+});
 export type Call = z.infer<typeof Call>;
 
 /** Calls of one entity, which it gets in this order. */
 export const Calls = z.strictObject({ calls: z.array(Call).min(1).max(MAX_CALLS), timeoutMs: TimeoutMs });
 export type Calls = z.input<typeof Calls>;
 
-const CallError = z.strictObject({ code: z.string(), message: z.string(), refusal: z.string().optional() });
+const CallError = z.strictObject({
+  code: z.string(),
+  message: z.string(),
+  refusal: z.string().optional(),
+  path: z.string().optional(),
+  fix: z.string().optional(),
+  retryAfterMs: z.number().optional(),
+  thrown: z.string().optional(),
+});
 
 /**
  * The outcomes of the first calls. The others have not ended yet, or did not fit into the response: send them again with their keys.
  * `parts` is the number of parts that a handler has streamed.
  */
 export const CallOutcomes = z.strictObject({
-  outcomes: z.array(z.strictObject({ reply: z.unknown().optional(), parts: z.number().int().optional(), error: CallError.optional() })),
+  outcomes: z.array(
+    z.strictObject({
+      reply: z.unknown().optional(),
+      encoded: z.string().optional(),
+      parts: z.number().int().optional(),
+      error: CallError.optional(),
+    }),
+  ),
 });
 export type CallOutcomes = z.infer<typeof CallOutcomes>;
 
+/** A committed state as an encoded value, which is empty if the entity has none. Equal states may have the same `version`. */
+export interface WatchedState {
+  readonly version: string;
+  readonly encoded: string;
+}
+
 /** Receives what a handler streams, before its turn is committed. */
 export interface PartListener {
-  /** A repeated call that names `position` continues behind this part. */
-  part(value: unknown, position: string): void;
+  /** A repeated call that names `position` continues behind this part, which is an encoded value. */
+  part(value: string, position: string): void;
   /** The earlier parts are void. All parts of another run of the turn follow, or none if they are no longer available. */
   restart(): void;
 }

@@ -13,6 +13,8 @@ export const MAX_OPEN_ASKS = 1_000;
 export const STATE_PREVIEW_LENGTH = 16_000;
 export const PAYLOAD_PREVIEW_LENGTH = 1_000;
 export const MAX_ERROR_LENGTH = 4_000;
+/** A larger error reaches its caller without its own fields and its cause. */
+export const MAX_THROWN_LENGTH = 32_000;
 export const DEFAULT_MAILBOX = 1_024;
 /** Tells between entities are admitted beyond a mailbox's capacity, up to this number. */
 export const MAX_MAILBOX = 10_000;
@@ -38,6 +40,9 @@ export const PART_OVERHEAD = 16;
 export const DEFAULT_LIMITS = { entities: 1_000_000, bytes: 10 * 1024 ** 3 };
 /** The idle entities that a worker keeps in memory. */
 export const MAX_WARM_ENTITIES = 2_000;
+
+/** The key of the answer to a recorded step's lookup, or to the request that stores its result. */
+export const stepKey = (name: string, use: 'lookup' | 'store'): string => `\n${use}\n${name}`;
 
 export const NAME_RULE = `1 to ${MAX_ID_LENGTH} characters without control characters, and not . or ..`;
 

@@ -6,6 +6,7 @@ import {
   MAX_MAILBOX,
   MAX_OPEN_ASKS,
   MAX_STATE_BYTES,
+  MAX_THROWN_LENGTH,
   MAX_TIMER_MS,
   MAX_TURN_EFFECTS,
   MAX_UNREPORTED_PARTS,
@@ -22,13 +23,14 @@ import {
 
 export const Name = z.string().refine(isName, { error: `expected ${NAME_RULE}`, abort: true });
 
-const Storable = z.string().regex(/^[^\0\p{Cs}]*$/u);
+export const Storable = z.string().regex(/^[^\0\p{Cs}]*$/u);
 /**
- * An encoded payload or reply: JSON for clients, and empty for undefined. Between entities it is `~` and a structured clone in base64,
- * which a space and a preview may follow.
+ * An encoded payload or reply: empty for undefined, JSON, or `~` and a structured clone in base64, which a space and a preview may follow.
  */
 const Value = Storable.max(MAX_VALUE_BYTES);
 const ErrorText = z.string().max(MAX_ERROR_LENGTH);
+/** An error with its fields and cause, encoded like a value. */
+const Thrown = Storable.max(MAX_THROWN_LENGTH).optional();
 
 export const EntityKind = z.strictObject({
   /** The name of the protocol. */
@@ -43,19 +45,37 @@ export type EntityKind = z.infer<typeof EntityKind>;
 const Outcome = z.discriminatedUnion('type', [
   /** `parts`: how many its handler has streamed to a client. */
   z.strictObject({ type: z.literal('reply'), value: Value, parts: z.number().int().min(1).optional() }),
-  z.strictObject({ type: z.literal('refusal'), code: ErrorText, message: ErrorText }),
-  z.strictObject({ type: z.literal('crash'), message: ErrorText, stack: ErrorText }),
+  z.strictObject({
+    type: z.literal('refusal'),
+    code: ErrorText,
+    message: ErrorText,
+    path: ErrorText.optional(),
+    fix: ErrorText.optional(),
+    retryAfterMs: z.number().optional(),
+    thrown: Thrown,
+  }),
+  /** Only another entity gets `thrown`, because the fields of an unexpected error may hold the deployment's secrets. */
+  z.strictObject({ type: z.literal('crash'), message: ErrorText, stack: ErrorText, thrown: Thrown }),
+  /** The payload violates the message's schema, so the entity had no turn. */
+  z.strictObject({ type: z.literal('invalid'), message: ErrorText, path: ErrorText }),
 ]);
 export type Outcome = z.infer<typeof Outcome>;
 
 const Send = z.strictObject({ kind: Name, id: Name, message: Name, payload: Value });
 export type Send = z.infer<typeof Send>;
 
-/** An ask, which is delivered while its turn runs. A turn that runs again gives it the same key. */
-const Request = Send.extend({ key: z.string().max(1_000) });
+/**
+ * An ask, which is delivered while its turn runs. A turn that runs again gives it the same key. With `byPayload` the key follows from the
+ * payload. The worker of a version that was deployed up to 0.5.0 counts its asks instead.
+ */
+const Request = Send.extend({ key: z.string().max(1_000), byPayload: z.literal(true).optional() });
 export type Request = z.infer<typeof Request>;
 
-/** What a handler has streamed to a client since the last report, as JSON. `first` is the number of its earlier parts. */
+/** Looks up the result of a recorded step, or with `value` stores it. A lookup that finds none is answered with a refusal. */
+const StepRequest = z.strictObject({ name: Name, value: Value.optional() });
+export type StepRequest = z.infer<typeof StepRequest>;
+
+/** What a handler has streamed to a client since the last report. `first` is the number of its earlier parts. */
 const Parts = z.strictObject({
   first: z.number().int().min(0),
   values: z
@@ -92,7 +112,17 @@ const Progress = z.strictObject({
   deleted: z.literal(true).optional(),
   /** The turn of the next message goes on in the worker. It waits if it has requests without answers. */
   open: z
-    .strictObject({ requests: z.array(Request).max(MAX_OPEN_ASKS + MAX_TURN_EFFECTS), waits: z.boolean(), parts: Parts.optional() })
+    .strictObject({
+      requests: z.array(Request).max(MAX_OPEN_ASKS + MAX_TURN_EFFECTS),
+      /** The keys of the asks for which it already had the answers of an earlier run. */
+      reused: z
+        .array(Request.shape.key)
+        .max(10 * MAX_OPEN_ASKS)
+        .optional(),
+      steps: z.array(StepRequest).max(MAX_OPEN_ASKS).optional(),
+      waits: z.boolean(),
+      parts: Parts.optional(),
+    })
     .optional(),
 });
 export type Progress = z.infer<typeof Progress>;
@@ -112,8 +142,12 @@ export type Report = z.infer<typeof Report>;
 export interface Delivery {
   readonly name: string;
   readonly payload: string;
-  /** The reply goes to a client. */
+  /** Identical for every run of the message's turn, also after a restart. The keys of the turn's asks and steps are derived from it. */
+  readonly turnId: string;
+  /** The reply and the parts go to a client, as JSON unless `isExact`. */
   readonly asJson: boolean;
+  /** The client also reads structured clones. */
+  readonly isExact?: true | undefined;
 }
 
 /** The work of one entity. It starts from `state` (null if it has none), or else continues from `tag`. */
@@ -140,6 +174,8 @@ export interface Batch {
   readonly steps: readonly Step[];
   /** Only without steps. The worker of a deployment that was stored up to data format 3 ignores it. */
   readonly trial?: Trial;
+  /** The coordinator's wall clock, to which the entities' clock is anchored. */
+  readonly now?: number;
   /** The time limit of a turn. */
   readonly turnMs: number;
   /** The report waits until each turn has ended or waits for an answer. */

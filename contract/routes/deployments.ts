@@ -11,6 +11,7 @@ import {
   DeploymentSummary,
   EntityDetail,
   EntitySummary,
+  InheritedOptions,
   LimitsChange,
   NewVersion,
   OneCall,
@@ -74,6 +75,15 @@ export const DEPLOYMENT_ROUTES = {
     query: OfTenant,
     response: DeploymentDetail,
   },
+  'GET /api/deployments/:name/options': {
+    id: 'getDeploymentOptions',
+    summary: 'Get the options that the next version inherits',
+    roles: SUBMITTERS,
+    params: ByName,
+    query: OfTenant,
+    response: InheritedOptions,
+    clients: 'same level',
+  },
   'DELETE /api/deployments/:name': {
     id: 'deleteDeployment',
     summary: 'Delete a deployment with all its entities',
@@ -135,6 +145,15 @@ export const DEPLOYMENT_ROUTES = {
     query: OfTenant,
     response: EntityDetail,
   },
+  'GET /api/deployments/:name/entities/:kind/:id/watch': {
+    id: 'watchEntity',
+    summary: 'Stream the committed state of an entity, and each newer version',
+    roles: VIEWERS,
+    params: ByEntity,
+    query: OfTenant.extend({ format: z.enum(['json', 'encoded']).default('json') }),
+    response: ['text/event-stream'],
+    description: 'A slow client skips versions, and `Last-Event-ID` continues a stream. The format `encoded` is that of the SDK.',
+  },
   'DELETE /api/deployments/:name/entities/:kind/:id': {
     id: 'deleteEntity',
     summary: 'Delete the state, messages and timers of an entity',
@@ -190,7 +209,7 @@ export const DEPLOYMENT_ROUTES = {
   },
   'DELETE /api/deployments/:name/set-aside/:number': {
     id: 'discardSetAside',
-    summary: 'Delete such a message',
+    summary: 'Delete such a message, or a tell that is being retried',
     roles: SUBMITTERS,
     query: OfTenant,
     params: ByNumber,

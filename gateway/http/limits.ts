@@ -25,7 +25,7 @@ export function bodyTooLarge(limit: number): GridError {
   return new GridError('TOO_LARGE', `the request body is larger than the limit of ${sizeText(limit)}`);
 }
 
-function parseAsJson(app: FastifyInstance, contentType: string, isExact = false): void {
+function parseAsJson(app: FastifyInstance, contentType: string, exactFields?: RegExp): void {
   const parse = app.getDefaultJsonParser('error', 'error');
   app.addContentTypeParser<string>(contentType, { parseAs: 'string' }, (request, body, done) => {
     // Some clients declare JSON and send no body.
@@ -35,18 +35,18 @@ function parseAsJson(app: FastifyInstance, contentType: string, isExact = false)
     // Parsed, nested brackets take fifty times their size.
     if (isTextTooDeep(body)) return done(tooDeep());
     return parse(request, body, (error, value: unknown) => {
-      done(error, isExact && error === null ? withExactNumbers(value, body, CLIENT_JSON) : value);
+      done(error, exactFields && error === null ? withExactNumbers(value, body, exactFields) : value);
     });
   });
 }
 
 /**
  * Lets the routes of a scope accept JSON with the content type that `curl -d` or `fetch` sets by default, or with none. The numbers in
- * schemas and tool calls keep their digits.
+ * `exactFields`, by default schemas and tool calls, keep their digits.
  */
-export function acceptModelJson(scope: FastifyInstance): void {
+export function acceptModelJson(scope: FastifyInstance, exactFields = CLIENT_JSON): void {
   scope.removeContentTypeParser(['text/plain', 'application/json']);
-  for (const contentType of ['application/json', '*']) parseAsJson(scope, contentType, true);
+  for (const contentType of ['application/json', '*']) parseAsJson(scope, contentType, exactFields);
 }
 
 /** Parses JSON bodies within the limits, and makes Fastify's own refusal of a large body name its limit. */

@@ -1,47 +1,39 @@
 import type { FastifyReply } from 'fastify';
 
+import { jsonOf } from '#actors/deployment/clone-json.ts';
 import type { DeploymentName } from '#actors/deployment/deployment-service.ts';
 import { type FollowedCall, followParts } from '#actors/deployment/follow-parts.ts';
 import type { CallOutcomes } from '#contract/api/deployments.ts';
-import type { ProblemJson } from '#contract/api/live.ts';
-import { ERRORS, type ErrorCode } from '#runtime/errors.ts';
 
 import type { GatewayArgs } from '../context.ts';
 import { problemOf } from '../http/requests.ts';
-import { EventStream } from '../inference/event-stream.ts';
+import { entityEvents, event } from './entity-events.ts';
 
-const event = (name: string, data: unknown): string => `event: ${name}\ndata: ${JSON.stringify(data)}\n\n`;
-
-/** Responds to one call of an entity with the server-sent events `part` and `restart`, and at last `reply` or `error`. */
+/**
+ * Responds to one call of an entity with the server-sent events `part` and `restart`, and at last `reply` or `error`. For a call that
+ * `isEncoded`, a part is an encoded value, and `reply` has the whole outcome.
+ */
 export async function streamCall(
   { deployments, host, services }: GatewayArgs,
   reply: FastifyReply,
   of: DeploymentName,
-  call: Omit<FollowedCall, 'listener' | 'signal'>,
+  call: Omit<FollowedCall, 'listener' | 'signal'> & { readonly isEncoded: boolean },
   /** @throws if the call has not ended */
   outcomeOf: (answer: CallOutcomes) => CallOutcomes['outcomes'][number],
 ): Promise<FastifyReply> {
   const requestId = reply.request.id;
   const left = new AbortController();
-  const events = new EventStream({
-    framing: 'server-sent-events',
-    host,
-    reply,
-    headers: {},
-    prologue: [],
-    kept: undefined,
-    onLeft: () => left.abort(),
-    errorReply: (problem) => ({ status: ERRORS[(problem as ProblemJson).code as ErrorCode].status, body: problem as ProblemJson }),
-    errorEvent: (problem) => event('error', problem),
-    keepAliveEvent: () => undefined,
-  });
+  const events = entityEvents(host, reply, () => left.abort());
+  // A machine's JSON may have line breaks, which would end the event.
+  const dataOf = (part: string): string => JSON.stringify(call.isEncoded ? part : JSON.parse(jsonOf(part, 'part') || 'null'));
   const listener = {
-    part: (value: unknown, position: string) => events.write(`id: ${position}\n${event('part', value)}`, 0),
-    restart: () => events.write(`id\n${event('restart', {})}`, 0),
+    part: (value: string, position: string) => events.write(`id: ${position}\n${event('part', dataOf(value))}`, 0),
+    restart: () => events.write(`id\n${event('restart', '{}')}`, 0),
   };
   try {
     const outcome = outcomeOf(await followParts(deployments, of, { ...call, listener, signal: left.signal }));
-    if (outcome.error === undefined) events.end(event('reply', { reply: outcome.reply }));
+    if (call.isEncoded) events.end(event('reply', JSON.stringify(outcome)));
+    else if (outcome.error === undefined) events.end(event('reply', JSON.stringify({ reply: outcome.reply })));
     else events.fail({ ...outcome.error, requestId });
   } catch (error) {
     const problem = problemOf(error, requestId);

@@ -3,6 +3,7 @@ import { z } from 'zod';
 
 import { ASK, deploymentId, type DeploymentName as Named, summaryOf } from '#actors/deployment/deployment-service.ts';
 import { listEntities, listSetAside, readDeployment, readEntity, readLogs } from '#actors/deployment/deployment-views.ts';
+import { EntityWatchers } from '#actors/deployment/entity-watchers.ts';
 import { requireOwner } from '#actors/services/ownership/require-owner.ts';
 import { admitBytes, fullTenants } from '#actors/services/storage/admit-bytes.ts';
 import { type CallOutcomes, type DeploymentDetail, IdempotencyKey } from '#contract/api/deployments.ts';
@@ -17,6 +18,7 @@ import { type Checked, createRouter, type Serve } from '../http/router.ts';
 import { streamCall } from './call-stream.ts';
 import { tenantOf } from './secret-routes.ts';
 import { shardsWait } from './shards-wait.ts';
+import { streamStates } from './watch-stream.ts';
 
 const CallHeaders = z.object({ 'idempotency-key': IdempotencyKey.optional(), 'last-event-id': z.string().optional() });
 
@@ -64,6 +66,8 @@ export function deploymentRoutes(app: FastifyInstance, serve: Serve, args: Gatew
 
   serve('GET /api/deployments/:name', (checked) => detailOf(args, deploymentNameOf(checked), checked.by));
 
+  serve('GET /api/deployments/:name/options', async (checked) => deployments.inheritedOptions(await ownedBy(args, checked), checked.by));
+
   serve('DELETE /api/deployments/:name', async ({ params, query, by }) => {
     const named = await ownedBy(args, { by, params, query });
     await deployments.remove(named);
@@ -110,6 +114,7 @@ export function deploymentRoutes(app: FastifyInstance, serve: Serve, args: Gatew
 
 function entityRoutes(serve: Serve, args: GatewayArgs): void {
   const { deployments } = args;
+  const watchers = new EntityWatchers(deployments, args.host.scheduler);
 
   serve('GET /api/deployments/:name/entities', async ({ params, query, by }) => {
     const named = await ownedBy(args, { by, params, query }, mayRead);
@@ -126,6 +131,11 @@ function entityRoutes(serve: Serve, args: GatewayArgs): void {
     readEntity(args, await ownedBy(args, checked, mayRead), checked.params),
   );
 
+  serve('GET /api/deployments/:name/entities/:kind/:id/watch', async ({ params, query, by, reply }) => {
+    const of = await ownedBy(args, { by, params, query }, mayRead);
+    return streamStates(args, watchers, reply, { of, entity: params, format: query.format });
+  });
+
   serve('DELETE /api/deployments/:name/entities/:kind/:id', async ({ params, query, by }) => {
     const named = await ownedBy(args, { by, params, query });
     const { deployment, entity } = await deployments.locate(named, params);
@@ -137,7 +147,7 @@ function entityRoutes(serve: Serve, args: GatewayArgs): void {
 function callRoutes(app: FastifyInstance, args: GatewayArgs): void {
   const { deployments } = args;
   const serve = createRouter(app, args);
-  acceptModelJson(app);
+  acceptModelJson(app, /^payload$/);
 
   /** Refuses the calls of a tenant whose storage quota is used up. Its entities get no turns, so the calls would only time out. */
   async function admit({ tenant }: Named): Promise<void> {
@@ -152,13 +162,13 @@ function callRoutes(app: FastifyInstance, args: GatewayArgs): void {
   });
 
   serve('POST /api/deployments/:name/:kind/:id/:message', async ({ params, query, body, by, request, reply }) => {
-    const { payload, key: inBody, timeoutMs } = body;
+    const { payload, encoded, key: inBody, timeoutMs } = body;
     const named = deploymentNameOf({ by, params, query });
     const { 'idempotency-key': given = inBody, 'last-event-id': position } = parse(CallHeaders, request.headers);
     await admit(named);
     let why = '';
     async function send(key?: string): Promise<CallOutcomes> {
-      const answer = await deployments.call(named, params, [{ message: params.message, payload, key }], timeoutMs, by.keyId);
+      const answer = await deployments.call(named, params, [{ message: params.message, payload, encoded, key }], timeoutMs, by.keyId);
       const detail = answer.outcomes.length === 0 ? await detailOf(args, named, by).catch(() => undefined) : undefined;
       if (detail?.waiting !== undefined) why = `: ${detail.waiting}`;
       return answer;
@@ -171,10 +181,11 @@ function callRoutes(app: FastifyInstance, args: GatewayArgs): void {
     };
     if (/^(?!.*application\/json).*text\/event-stream/.test(request.headers.accept ?? '')) {
       const key = given ?? args.randomId();
-      return streamCall(args, reply, named, { kind: params.kind, id: params.id, key, position, send: () => send(key) }, outcomeOf);
+      const call = { kind: params.kind, id: params.id, key, position, isEncoded: encoded !== undefined, send: () => send(key) };
+      return streamCall(args, reply, named, call, outcomeOf);
     }
     const outcome = outcomeOf(await send(given));
-    if (outcome.error === undefined) return { reply: outcome.reply ?? null };
+    if (outcome.error === undefined) return { reply: outcome.encoded ?? outcome.reply ?? null };
     return reply.code(ERRORS[outcome.error.code as ErrorCode].status).send({ ...outcome.error, requestId: request.id });
   });
 }

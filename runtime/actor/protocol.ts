@@ -1,4 +1,5 @@
 import type { Ask, Declarations, Stream, Tell } from './declarations.ts';
+import type { PayloadSchema } from './payload-schema.ts';
 import { refClass, type RefClass } from './ref.ts';
 
 /** All messages that an actor understands. Refs, handlers and the inspector are derived from it. */
@@ -13,20 +14,27 @@ export interface Protocol<D extends Declarations = Declarations> {
 
 export type MessagesOf<Pr extends Protocol> = Pr['messages'];
 
-const TELL: Tell<never> = Object.freeze({ kind: 'tell' });
-const ASK: Ask<never, unknown> = Object.freeze({ kind: 'ask' });
-
-export function tell<P = void>(): Tell<P> {
-  return TELL as Tell<P>;
+function declared(kind: 'ask' | 'tell', schema: PayloadSchema | undefined): unknown {
+  if (schema === undefined) return Object.freeze({ kind });
+  if (typeof schema?.['~standard']?.validate === 'function') return Object.freeze({ kind, schema });
+  throw new TypeError(`${kind}() takes a Standard Schema, such as one of Zod, Valibot or ArkType`);
 }
 
-export function ask<P = void, R = void>(): Ask<P, R> {
-  return ASK as Ask<P, unknown> as Ask<P, R>;
+/** @param schema as for `ask`. A deployment sets a tell with a bad payload aside. */
+export function tell<P = void>(schema?: PayloadSchema<P>): Tell<P> {
+  return declared('tell', schema) as Tell<P>;
 }
 
-/** For entities. The reply is what the generator returns, or else the list of its parts. */
-export function stream<P = void, Part = string, R = Part[]>(): Stream<P, Part, R> {
-  return ASK as Stream<P, Part, R>;
+export function ask<P = void, R = void>(): Ask<P, R>;
+/** @param schema a Standard Schema. The handler gets its output, and a bad payload is refused with `BAD_REQUEST`. */
+export function ask<P, R = unknown>(schema: PayloadSchema<P>): Ask<P, R>;
+export function ask(schema?: PayloadSchema): unknown {
+  return declared('ask', schema);
+}
+
+/** For entities. The reply is what the generator returns, or else the list of its parts. @param schema as for `ask` */
+export function stream<P = void, Part = string, R = Part[]>(schema?: PayloadSchema<P>): Stream<P, Part, R> {
+  return declared('ask', schema) as Stream<P, Part, R>;
 }
 
 /** Names that a ref has anyway, or that would make it look like a promise. */

@@ -5,6 +5,8 @@ import type { Host } from '#runtime/actor/host.ts';
 import { GridError } from '#runtime/errors.ts';
 
 import { errorOfProblem } from '../client/problem.ts';
+import { errorOfRefusal } from './failures.ts';
+import { decodeValue } from './message-values.ts';
 
 const MAX_CALLS_PER_REQUEST = 1_000;
 const REQUEST_LENGTH = 1024 * 1024;
@@ -13,8 +15,6 @@ const WAIT_MS = 5_000;
 const BACKOFF = { minMs: 25, maxMs: 500, jitter: 0.2 };
 
 export interface QueuedCall extends Call {
-  /** The length of the call's payload as JSON. */
-  readonly length: number;
   readonly timeoutMs: number;
   /** Makes a request for this call alone. */
   readonly sendAlone?: () => Promise<CallOutcomes>;
@@ -31,7 +31,7 @@ type Send = (calls: readonly Call[], timeoutMs: number, signal: AbortSignal) => 
 
 /** Converts the error of a call. A refusal or a crash gives the same error as with an actor in this process. */
 function errorOf(error: NonNullable<CallOutcomes['outcomes'][number]['error']>): unknown {
-  if (error.refusal !== undefined) return new Refusal(error.refusal, error.message);
+  if (error.refusal !== undefined) return errorOfRefusal({ ...error, code: error.refusal });
   return error.code === 'ENTITY_CRASHED' ? new Refusal('ACTOR_CRASHED', error.message) : errorOfProblem(error, '');
 }
 
@@ -97,15 +97,15 @@ export class CallQueue {
     let length = 0;
     for (const waiting of this.#waiting) {
       if (sent.length > 0 && (waiting.call.sendAlone ?? sent[0]?.call.sendAlone) !== undefined) break;
-      if (sent.push(waiting) === MAX_CALLS_PER_REQUEST || (length += waiting.call.length) > REQUEST_LENGTH) break;
+      if (sent.push(waiting) === MAX_CALLS_PER_REQUEST || (length += waiting.call.encoded?.text.length ?? 0) > REQUEST_LENGTH) break;
     }
     this.#request = new AbortController();
     try {
-      const calls = sent.map(({ call: { message, payload, key } }) => ({ message, payload, key }));
+      const calls = sent.map(({ call: { message, encoded, key } }) => ({ message, encoded, key }));
       const { outcomes } = await (sent[0]?.call.sendAlone?.() ?? this.#send(calls, WAIT_MS, this.#request.signal));
-      for (const [n, { reply, error }] of outcomes.entries()) {
+      for (const [n, { encoded = '', error }] of outcomes.entries()) {
         if (error?.code === 'BUSY') return errorOf(error);
-        if (error === undefined) sent[n]?.resolve(reply);
+        if (error === undefined) sent[n]?.resolve(decodeValue(encoded));
         else sent[n]?.reject(errorOf(error));
       }
     } catch (error) {

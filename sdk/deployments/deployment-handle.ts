@@ -35,33 +35,46 @@ async function awaitVersion(
   });
 }
 
-export async function deployModule(client: GridClient, options: DeployOptions): Promise<DeploymentDetail> {
-  const [{ packDeployment }, { uploadJobs }, { DeploymentName }] = await Promise.all([
+export async function deployModule(client: GridClient, given: DeployOptions): Promise<DeploymentDetail> {
+  const [{ packDeployment }, { uploadJobs }, { DeploymentName }, { inherit }] = await Promise.all([
     import('./pack-deployment.ts'),
     import('../client/submit-job.ts'),
     import('#contract/api/deployments.ts'),
+    import('./inherit-options.ts'),
   ]);
-  const { error } = DeploymentName.safeParse(options?.name);
+  const { error } = DeploymentName.safeParse(given?.name);
   if (error)
     throw new GridError('BAD_SPEC', error.issues[0]?.message ?? 'is missing', { path: 'name', fix: 'choose a name such as support' });
+  const at = { name: given.name, tenant: given.tenant };
+  const { options, inheritable } = await inherit(client, at, given);
   const job = await packDeployment(options);
   await uploadJobs(client, [job]).finally(() => job.close());
-  const at = { name: options.name, tenant: options.tenant };
   const { anyPool, retryForSeconds, skipTrial } = options;
-  await retrying(() => client.deploy(at, { id: job.id, spec: job.spec, anyPool, retryForSeconds, skipTrial }));
+  await retrying(() => client.deploy(at, { id: job.id, spec: job.spec, anyPool, retryForSeconds, skipTrial, options: inheritable }));
   return awaitVersion(client, at, job.id, options.onWaiting);
 }
 
-export function deploymentHandle(client: GridClient, at: DeploymentAddress, onWaiting?: (reason: string) => void): Deployment {
+/** @param asJson payloads and replies must be JSON, as over plain HTTP */
+export function deploymentHandle(
+  client: GridClient,
+  at: DeploymentAddress,
+  onWaiting?: (reason: string) => void,
+  asJson = false,
+): Deployment {
   return {
     name: at.name,
     ...entityCalls({
       timers: TIMERS,
+      asJson,
       whyWaiting: async () => (await client.deployment(at)).waiting,
       send: (entity, calls, timeoutMs, signal) => client.callEntity(at, entity, { calls: [...calls], timeoutMs }, signal),
       async stream(entity, call, listener, signal) {
         const { followCall } = await import('./call-events.ts');
         return followCall((aborted) => client.openCall(at, entity, call, aborted), listener, signal);
+      },
+      async watch(entity, known, onState, signal) {
+        const { followWatch } = await import('./call-events.ts');
+        return followWatch((aborted) => client.openWatch(at, entity, 'encoded', known, aborted), onState, signal);
       },
     }),
     status: () => client.deployment(at),

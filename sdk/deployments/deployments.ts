@@ -25,6 +25,10 @@ export interface DeployOptions extends Omit<WorkersOptions, 'name' | 'jobName' |
   readonly retryForSeconds?: number;
   /** The version takes over without being started on a sample of the stored states first. */
   readonly skipTrial?: boolean;
+  /** A new version inherits the options of the current one, except `module`, `cwd` and `skipTrial`. This drops them, except `trusted` and `pools`. */
+  readonly reset?: boolean;
+  /** Is told the options that this version inherits, if there are any, and from which version. */
+  readonly onInherited?: (options: Partial<DeployOptions>, version: number) => void;
   /** Is told why the version has not loaded yet, whenever that changes. */
   readonly onWaiting?: (reason: string) => void;
 }
@@ -53,6 +57,18 @@ export interface EntityStream<Part = unknown, Reply = unknown> extends AsyncIter
   readonly reply: Promise<Reply>;
 }
 
+export interface WatchOptions {
+  /** Ends the watch. The iteration then throws the signal's reason. */
+  readonly signal?: AbortSignal;
+}
+
+/**
+ * Yields the entity's committed state, and then each newer version, without a turn. It yields undefined while the entity has no state. A
+ * slow reader skips versions, and the watch continues through outages. It throws a `GridError` once the key may not read the state, or the
+ * deployment is deleted. Leaving the loop ends it.
+ */
+export type StateWatch<State = unknown> = AsyncGenerator<State | undefined, void>;
+
 type Stub<Payload, Options, Result> = [Payload] extends [void]
   ? (payload?: undefined, options?: Options) => Result
   : (payload: Payload, options?: Options) => Result;
@@ -72,9 +88,13 @@ type RemoteStub<M extends Declaration> =
 
 /**
  * One method for each message. An ask resolves to the reply after its turn was committed, and a tell when it is stored. They reject with a
- * `Refusal` whose code is the handler's, `ACTOR_CRASHED`, `ASK_TIMEOUT` or `MAILBOX_FULL`, or with a `GridError`.
+ * `Refusal` whose code is the handler's, `ACTOR_CRASHED`, `ASK_TIMEOUT` or `MAILBOX_FULL`, or with a `GridError`. A message named
+ * `watch` hides the method of that name.
  */
-export type RemoteRef<P extends Protocol> = { readonly [K in keyof P['messages']]: RemoteStub<P['messages'][K]> };
+export type RemoteRef<P extends Protocol> = { readonly [K in keyof P['messages']]: RemoteStub<P['messages'][K]> } & Omit<
+  { watch<State>(options?: WatchOptions): StateWatch<State> },
+  keyof P['messages']
+>;
 
 export interface EntityListOptions {
   readonly kind?: string | undefined;
@@ -87,12 +107,14 @@ export interface EntityListOptions {
 }
 
 export interface EntityCalls {
-  /** The entity with this id. It gets the calls of this handle in their order. Payloads and replies are JSON. This call starts nothing. */
+  /** The entity with this id. It gets the calls of this handle in their order. This call starts nothing. */
   get<P extends Protocol>(protocol: P, id: string): RemoteRef<P>;
   /** Calls an entity by the names of its kind and message, without a typed protocol. */
   call(kind: string, id: string, message: string, payload?: unknown, options?: EntityCallOptions): Promise<unknown>;
   /** Like `call`, with the parts that the handler yields. */
   stream(kind: string, id: string, message: string, payload?: unknown, options?: EntityStreamOptions): EntityStream;
+  /** Watches an entity by the name of its kind. */
+  watch<State>(kind: string, id: string, options?: WatchOptions): StateWatch<State>;
 }
 
 /** A deployment by its name. Its methods throw GridError NOT_FOUND if there is none. */
@@ -112,6 +134,7 @@ export interface Deployment extends EntityCalls {
   retryAll(): Promise<Retried>;
   /** Changes the limits on its stored entities and the bytes of their states; null removes one. It needs an admin key. */
   setLimits(change: LimitsChange): Promise<DeploymentLimits>;
+  /** Deletes a message that was set aside, or a tell that is being retried. */
   discard(number: number): Promise<void>;
   /** Deploys an earlier version again, by default the previous one, and waits like `deploy`. */
   rollback(version?: number): Promise<DeploymentDetail>;

@@ -1,15 +1,18 @@
 import { isName, MAX_STATE_BYTES, MAX_TIMER_MS, NAME_RULE } from '#contract/deployments/limits.ts';
 import type { Context } from '#runtime/actor/actor.ts';
+import type { Clock } from '#runtime/actor/host.ts';
 import type { Protocol } from '#runtime/actor/protocol.ts';
 import type { Ref } from '#runtime/actor/ref.ts';
 
 import type { Entity } from '../entities.ts';
-import { decode, encode } from '../workers/values.ts';
+import { requireOutsideStep } from './entity-context.ts';
 import type { LoadedKind } from './entity-kinds.ts';
 import { type EntityRef, entityRef } from './entity-ref.ts';
 import { afterDeletion, checkTimer } from './entity-rules.ts';
+import { digestOf, hashOf } from './exact-values.ts';
 import { encodePreviewed } from './message-values.ts';
 import type { OpenTurn } from './open-turn.ts';
+import { encodeState, type SavedState } from './saved-state.ts';
 
 /** The `context` and the `entity` that a deployed actor's `start` gets. Whatever they change belongs to the current turn. */
 
@@ -17,7 +20,10 @@ export interface EntityScope {
   readonly kinds: ReadonlyMap<string, LoadedKind>;
   readonly kind: LoadedKind;
   readonly id: string;
-  readonly saved: Uint8Array | null;
+  readonly state: SavedState;
+  readonly clock: Clock;
+  /** Runs the user's code as part of this entity. */
+  readonly within: <T>(run: () => T) => T;
   /** @throws outside a turn */
   readonly turn: () => OpenTurn;
   readonly stop: () => void;
@@ -28,41 +34,55 @@ function checked(what: string, name: unknown): string {
   throw new RangeError(`${what} needs ${NAME_RULE}`);
 }
 
-function refOf<P extends Protocol>({ kinds, turn }: EntityScope, protocol: P, given: string): Ref<P> & EntityRef<P> {
+/** The turn to which an effect belongs. */
+function turnOf(scope: EntityScope): OpenTurn {
+  requireOutsideStep();
+  return scope.turn();
+}
+
+function refOf<P extends Protocol>(scope: EntityScope, protocol: P, given: string): Ref<P> & EntityRef<P> {
   const kind = protocol.name;
   const id = checked('the id of an entity', given);
-  const { asks, tells } = kinds.get(kind)?.description ?? {};
+  const { asks, tells } = scope.kinds.get(kind)?.description ?? {};
   if (asks === undefined || tells === undefined) throw new RangeError(`the module exports no actor with the protocol '${kind}'`);
   function sendOf(message: string, known: readonly string[], payload: unknown) {
     if (!known.includes(message)) throw new RangeError(`the exported actor with the protocol '${kind}' has no such message '${message}'`);
-    return { kind, id, message, payload: encodePreviewed(payload) };
+    return { kind, id, message, payload: encodePreviewed(payload, 'payload') };
   }
   return entityRef(protocol, {
     path: `${kind}/${id}`,
     tell(message, payload) {
-      turn().tell(sendOf(message, tells, payload));
+      turnOf(scope).tell(sendOf(message, tells, payload));
       return 'accepted';
     },
-    ask: async (message, payload, timeoutMs) => turn().ask(sendOf(message, asks, payload), timeoutMs),
+    ask: async (message, payload, timeoutMs) => turnOf(scope).ask(sendOf(message, asks, payload), digestOf(payload), timeoutMs),
   });
 }
 
 export function entityOf(scope: EntityScope): Entity<unknown> {
-  const { id, kind, saved, turn } = scope;
+  const { id, kind } = scope;
+  const turn = (): OpenTurn => turnOf(scope);
   function turnUnlessDeleted(): OpenTurn {
     if (turn().isDeleted) throw afterDeletion();
     return turn();
   }
   return {
     id,
-    state: saved === null ? undefined : decode(saved),
+    get state() {
+      return scope.state.value;
+    },
+    get turnId() {
+      return hashOf(kind.description.name, id, scope.turn().id);
+    },
+    once: async (name, compute) => turn().once(checked('the name of a step', name), compute) as never,
     async save(state) {
-      const bytes = encode(state);
+      const bytes = encodeState(state);
       if (bytes.length > MAX_STATE_BYTES)
         throw new RangeError(
           `the state of an entity has at most ${MAX_STATE_BYTES / 1024 / 1024} MiB, and this one has ${bytes.length} bytes`,
         );
       turnUnlessDeleted().state = bytes;
+      scope.state.saved(bytes, state);
     },
     async setTimer(name, inMs, options) {
       const repeat = options?.repeat === true;
@@ -71,24 +91,31 @@ export function entityOf(scope: EntityScope): Entity<unknown> {
       turnUnlessDeleted().setTimer(checked('the name of a timer', name), Math.min(Math.max(0, inMs), MAX_TIMER_MS), repeat);
     },
     cancelTimer: async (name) => turn().setTimer(checked('the name of a timer', name), null),
-    delete: async () => turn().delete(),
+    async delete() {
+      turn().delete();
+      scope.state.saved(null, undefined);
+    },
     get: (protocol, other) => refOf(scope, protocol, other),
   };
 }
 
-/** The runtime's context, except that `self` is the entity's durable address. */
+/** The runtime's context, except that `self` is the entity's durable address, and that its clock continues across workers. */
 export function contextOf(context: Context<never>, scope: EntityScope): Context<Protocol> {
   const own: Partial<Context<Protocol>> = {
     self: refOf(scope, scope.kind.actor.protocol, scope.id),
     stop: scope.stop,
+    clock: scope.clock,
     stash() {
       throw new Error('a deployed entity cannot stash a message: keep the work in its state instead');
     },
   };
+  // The runtime runs the callbacks of all actors from one queue, which loses their asynchronous context.
+  const bound = (argument: unknown): unknown =>
+    typeof argument === 'function' ? (...args: unknown[]) => scope.within((): unknown => argument(...args)) : argument;
   return new Proxy(context, {
     get(target, name): unknown {
       const value: unknown = Reflect.get(Object.hasOwn(own, name) ? own : target, name);
-      return typeof value === 'function' ? value.bind(target) : value;
+      return typeof value === 'function' ? (...args: unknown[]): unknown => value.apply(target, args.map(bound)) : value;
     },
   });
 }

@@ -1,16 +1,17 @@
 import { randomUUID } from 'node:crypto';
 
-import type { Call, CallOutcomes, PartListener } from '#contract/api/deployments.ts';
+import type { Call, CallOutcomes, PartListener, WatchedState } from '#contract/api/deployments.ts';
 import { DEFAULT_ASK_MS, isName, MAX_WAIT_MS, NAME_RULE } from '#contract/deployments/limits.ts';
 import { Refusal } from '#runtime/actor/errors.ts';
 import type { Protocol } from '#runtime/actor/protocol.ts';
 import { GridError } from '#runtime/errors.ts';
 
 import type { EntityName, StreamedCall } from '../client/api/deployments.ts';
-import { checkedPayload } from './call-payload.ts';
+import { encodePayload } from './call-payload.ts';
 import { CallQueue, type QueuedCall, type Timers } from './call-queue.ts';
-import type { EntityCallOptions, EntityCalls, EntityStreamOptions, RemoteRef } from './deployments.ts';
+import type { EntityCallOptions, EntityCalls, EntityStreamOptions, RemoteRef, WatchOptions } from './deployments.ts';
 import { PartStream } from './part-stream.ts';
+import { watchState } from './watch-state.ts';
 
 /** The longest time for which a call that has timed out waits for the cause. */
 const EXPLAIN_MS = 1_000;
@@ -18,23 +19,32 @@ const EXPLAIN_MS = 1_000;
 /** The requests to one deployment: on a grid, or in a test. */
 export interface CallTransport {
   readonly timers: Timers;
+  /** Payloads and replies must be JSON, as over plain HTTP. */
+  readonly asJson?: boolean;
   /** Why no machine runs the deployment's worker, if that is so. */
   whyWaiting?(): Promise<string | undefined>;
   send(entity: EntityName, calls: readonly Call[], timeoutMs: number, signal: AbortSignal): Promise<CallOutcomes>;
   stream(entity: EntityName, call: StreamedCall, listener: PartListener, signal: AbortSignal): Promise<CallOutcomes>;
+  /** Passes on the entity's states, except a first one of the version `known`. It ends only by rejecting. */
+  watch(entity: EntityName, known: string | undefined, onState: (state: WatchedState) => void, signal: AbortSignal): Promise<never>;
+}
+
+function checkNames(names: Readonly<Record<string, string>>): void {
+  for (const [path, name] of Object.entries(names))
+    if (!isName(name)) throw new GridError('BAD_REQUEST', `expected ${NAME_RULE}`, { path });
 }
 
 function checkedCall(
+  { asJson = false }: CallTransport,
   { kind, id }: EntityName,
   message: string,
   payload: unknown,
   options: EntityCallOptions,
 ): QueuedCall & { key: string } {
   const { timeoutMs = DEFAULT_ASK_MS, idempotencyKey: key = randomUUID() } = options;
-  for (const [path, name] of Object.entries({ kind, id, message, idempotencyKey: key }))
-    if (!isName(name)) throw new GridError('BAD_REQUEST', `expected ${NAME_RULE}`, { path });
+  checkNames({ kind, id, message, idempotencyKey: key });
   if (!(timeoutMs > 0)) throw new GridError('BAD_REQUEST', 'expected a number above 0', { path: 'timeoutMs' });
-  return { message, ...checkedPayload(payload), key, timeoutMs };
+  return { message, encoded: encodePayload(payload, asJson), key, timeoutMs };
 }
 
 function causeOfWait(transport: CallTransport): Promise<string | undefined> {
@@ -75,11 +85,11 @@ export function entityCalls(transport: CallTransport): EntityCalls {
   }
 
   const call: EntityCalls['call'] = async (kind, id, message, payload, options = {}) =>
-    enqueue({ kind, id }, checkedCall({ kind, id }, message, payload, options));
+    enqueue({ kind, id }, checkedCall(transport, { kind, id }, message, payload, options));
 
   const stream: EntityCalls['stream'] = (kind, id, message, payload, options = {}) =>
     new PartStream(`${kind}/${id}`, options.onRestart, async (listener) => {
-      const checked = checkedCall({ kind, id }, message, payload, options);
+      const checked = checkedCall(transport, { kind, id }, message, payload, options);
       const timeoutMs = Math.min(Math.ceil(checked.timeoutMs), MAX_WAIT_MS);
       const ended = new AbortController();
       const sendAlone = () =>
@@ -87,15 +97,22 @@ export function entityCalls(transport: CallTransport): EntityCalls {
       return enqueue({ kind, id }, { ...checked, sendAlone }).finally(() => ended.abort());
     });
 
+  function watch(kind: string, id: string, { signal }: WatchOptions = {}): AsyncGenerator<never, void> {
+    checkNames({ kind, id });
+    return watchState((...args) => transport.watch({ kind, id }, ...args), transport.timers, signal) as AsyncGenerator<never, void>;
+  }
+
   return {
     call,
     stream,
+    watch,
     get<P extends Protocol>({ name: kind, kinds }: P, id: string) {
       const stubOf = (message: string) =>
         Object.assign((payload: unknown, options?: EntityCallOptions) => call(kind, id, message, payload, options), {
           stream: (payload: unknown, options?: EntityStreamOptions) => stream(kind, id, message, payload, options),
         });
-      return Object.fromEntries(kinds.map((message) => [message, stubOf(message)])) as unknown as RemoteRef<P>;
+      const stubs = Object.fromEntries(kinds.map((message) => [message, stubOf(message)]));
+      return { watch: (options?: WatchOptions) => watch(kind, id, options), ...stubs } as unknown as RemoteRef<P>;
     },
   };
 }

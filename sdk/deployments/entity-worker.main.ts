@@ -7,6 +7,7 @@ import { realHost } from '#runtime/host.ts';
 import { fetchThroughProxy } from '../workers/proxy-fetch.ts';
 import { failToStart, flushOutput, nextInput, send } from '../workers/worker-channel.ts';
 import { blockNetwork } from './block-network.ts';
+import { crashEntityWith } from './entity-context.ts';
 import { EntityOutput } from './entity-output.ts';
 import { TurnRunner } from './turn-runner.ts';
 
@@ -29,10 +30,17 @@ function provideActors(): void {
   (nodeModule as { register(url: string): void }).register(`data:text/javascript,${encodeURIComponent(hook)}`);
 }
 
+function explainTypeScript(error: NodeJS.ErrnoException): never {
+  if (error?.code !== 'ERR_UNKNOWN_FILE_EXTENSION' || !/"\.[cm]?ts"/.test(error.message)) throw error;
+  throw new Error(
+    `this machine's Node ${process.versions.node} cannot run TypeScript: deploy JavaScript, or use an environment with Node 26`,
+  );
+}
+
 async function load(): Promise<TurnRunner> {
   provideActors();
   await fetchThroughProxy();
-  const module = (await import(pathToFileURL(moduleFile).href)) as Record<string, unknown>;
+  const module = (await import(pathToFileURL(moduleFile).href).catch(explainTypeScript)) as Record<string, unknown>;
   return new TurnRunner(module, realHost(), {
     as: (name, run) => output.as(name, run),
     log: (text) => void process.stderr.write(`${text}\n`),
@@ -40,6 +48,15 @@ async function load(): Promise<TurnRunner> {
 }
 
 const runner = await load().catch(failToStart);
+let isTrial = false;
+process.on('uncaughtException', (error) => {
+  // A trial of a new version runs `start` but no handlers, so a promise that `start` leaves for them may reject unobserved.
+  if (isTrial) return console.error('the trial ignores an error that nothing has awaited:', error);
+  if (crashEntityWith(error)) return;
+  output.release();
+  console.error(error);
+  process.exit(1);
+});
 send({ type: 'ready' });
 
 for (;;) {
@@ -47,8 +64,7 @@ for (;;) {
   output.release();
   if (batch.trial) {
     blockNetwork(() => runner.trial.blocked());
-    // A trial of a new version runs `start` but no handlers, so a promise that `start` leaves for them may reject unobserved.
-    process.on('uncaughtException', (error) => console.error('the trial ignores an error that nothing has awaited:', error));
+    isTrial = true;
   }
   const report = await runner.run(batch);
   output.hold();

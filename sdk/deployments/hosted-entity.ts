@@ -1,20 +1,21 @@
-import { inspect } from 'node:util';
-
-import { MAX_ERROR_LENGTH } from '#contract/deployments/limits.ts';
 import type { Delivery, Outcome, Progress, Step, Turn } from '#contract/deployments/turns.ts';
 import { type Context, defineActor } from '#runtime/actor/actor.ts';
 import { ActorClosed, ActorCrashed, Refusal } from '#runtime/actor/errors.ts';
-import type { Host } from '#runtime/actor/host.ts';
+import type { Clock, Host } from '#runtime/actor/host.ts';
+import { firstIssue } from '#runtime/actor/payload-schema.ts';
 import { ask, protocol } from '#runtime/actor/protocol.ts';
 import type { Ref } from '#runtime/actor/ref.ts';
 import type { System } from '#runtime/actor/system.ts';
 
 import { contextOf, entityOf, type EntityScope } from './entity-api.ts';
+import { entityContext } from './entity-context.ts';
 import type { LoadedKind } from './entity-kinds.ts';
+import { crashOf, refusalOf, thrownOf, truncated } from './failures.ts';
 import { withParts } from './handler-parts.ts';
-import { decodeValue, encodeValue } from './message-values.ts';
+import { decodeValue } from './message-values.ts';
 import { OpenTurn } from './open-turn.ts';
-import type { Audience } from './turn-parts.ts';
+import { SavedState } from './saved-state.ts';
+import { type Audience, encodeFor } from './turn-parts.ts';
 
 /** Every message is an ask here, so that the end of a tell's handler is known too. */
 const Hosted = protocol('entity', { turn: ask<{ readonly name: string; readonly payload: unknown }, unknown>() });
@@ -27,6 +28,8 @@ const EFFECT_OVERHEAD_BYTES = 700;
 
 export interface Worker {
   readonly host: Host;
+  /** The clock that the entities see. */
+  readonly clock: Clock;
   readonly system: System;
   readonly kinds: ReadonlyMap<string, LoadedKind>;
   /** The entities whose actors are running, by actor path. */
@@ -38,19 +41,8 @@ export interface Worker {
   readonly progressed: () => void;
 }
 
-/** The frames of this program would bury those of the user's module. */
-const OWN_FRAME = /\n +at .*(?:\/\.corpgrid-worker\/|node:async_hooks|node:internal\/async_local_storage).*/g;
-
-const truncateError = (text: unknown): string => String(text).slice(0, MAX_ERROR_LENGTH);
-
 /** This error does not depend on the entity's id or state. */
 export class MissingHandler extends TypeError {}
-
-export function crashOf(error: unknown): Outcome & { readonly type: 'crash' } {
-  if (error instanceof Error)
-    return { type: 'crash', message: truncateError(error.message), stack: truncateError(error.stack ?? '').replaceAll(OWN_FRAME, '') };
-  return { type: 'crash', message: truncateError(inspect(error)), stack: '' };
-}
 
 /** The copy of one entity in a worker: its actor, what it has saved, and the turns that it has not reported yet. */
 export class HostedEntity {
@@ -62,6 +54,7 @@ export class HostedEntity {
   readonly #worker: Worker;
   readonly #step: Pick<Step, 'kind' | 'id'>;
   #ref: Ref<typeof Hosted> | null = null;
+  #state: SavedState | null = null;
   #turn: OpenTurn | null = null;
   #stopsAfterTurn = false;
   #queue: Delivery[] = [];
@@ -113,7 +106,7 @@ export class HostedEntity {
     const state = this.#hasSaved && this.saved !== null && { state: Buffer.from(this.saved).toString('base64') };
     const turn = this.#turn;
     const open = turn !== null && {
-      open: { requests: turn.takeRequests(), waits: turn.waits && !turn.parts.isFull, ...turn.parts.take() },
+      open: { ...turn.takeRequests(), waits: turn.waits && !turn.parts.isFull, ...turn.parts.take() },
     };
     const progress = { turns: this.#endedTurns, ...state, ...(this.#isDeleted && { deleted: true as const }), ...open };
     this.#endedTurns = [];
@@ -140,7 +133,7 @@ export class HostedEntity {
 
   /** The entity's actor has crashed. Between turns nothing is lost, because the next message starts it from what it has saved. */
   crashed(error: unknown): void {
-    if (this.#turn === null) this.#worker.log(`${this.name} crashed between turns: ${crashOf(error).stack || inspect(error)}`);
+    if (this.#turn === null) this.#logCrash('between turns', crashOf(error));
     this.#turn?.fail(error);
     this.#stop();
   }
@@ -154,12 +147,14 @@ export class HostedEntity {
   async #handleAll(answers: Step['answers'], turnMs: number, until: number): Promise<void> {
     const { host, progressed } = this.#worker;
     for (let message = this.#queue.shift(), given = answers; message !== undefined; message = this.#queue.shift(), given = []) {
-      const turn = new OpenTurn(host, progressed, this.#audienceOf(message));
+      const audience = this.#audienceOf(message);
+      const turn = new OpenTurn(host, progressed, audience, message.turnId);
+      const crash = (error: unknown): Outcome => ({ ...crashOf(error), ...(audience === 'entity' && thrownOf(error)) });
       turn.answer(given);
       this.#turn = turn;
       const limit = host.scheduler.after(turnMs, () => turn.fail(new Error(`the turn exceeded its time limit of ${turnMs / 1_000} s`)));
-      const failed = turn.failure.then(({ error }) => crashOf(error));
-      const outcome = await Promise.race([failed, this.#handle(message, turn, turnMs).catch(crashOf)]);
+      const failed = turn.failure.then(({ error }) => crash(error));
+      const outcome = await Promise.race([failed, this.#handle(message, turn, audience, turnMs).catch(crash)]);
       limit.cancel();
       this.#end(message, turn, outcome);
       const isFull = this.#unreportedLength > REPORTED_LENGTH || this.#unreportedTells > MAX_REPORTED_TELLS;
@@ -169,28 +164,36 @@ export class HostedEntity {
     }
   }
 
-  #audienceOf({ name, asJson }: Delivery): Audience {
+  #audienceOf({ name, asJson, isExact }: Delivery): Audience {
     if (name === 'timerDue' || this.#worker.kinds.get(this.#step.kind)?.description.asks.includes(name) !== true) return 'nobody';
-    return asJson ? 'client' : 'entity';
+    return asJson ? (isExact ? 'sdk' : 'json') : 'entity';
   }
 
-  async #handle({ name, payload, asJson }: Delivery, turn: OpenTurn, turnMs: number): Promise<Outcome> {
+  async #handle({ name, payload: text }: Delivery, turn: OpenTurn, audience: Audience, turnMs: number): Promise<Outcome> {
     const kind = this.#worker.kinds.get(this.#step.kind);
-    const isAsk = kind?.description.asks.includes(name) === true;
-    if (kind === undefined || !(isAsk || kind.description.tells.includes(name)))
+    if (kind?.actor.protocol.kinds.includes(name) !== true)
       throw new Error(`this version of the deployment has no message '${name}' for the kind ${this.#step.kind}`);
+    const schema = kind.actor.protocol.messages[name]?.schema;
+    const checked = schema === undefined ? { value: decodeValue(text) } : await schema['~standard'].validate(decodeValue(text));
+    if (checked.issues !== undefined) {
+      const { message, path } = firstIssue(checked.issues);
+      return { type: 'invalid', message: truncated(message), path: truncated(path) };
+    }
+    if (this.#turn !== turn) throw new Error('the turn has ended while its payload was checked');
     this.#ref ??= this.#spawn(kind);
-    const outcome = await this.#ref.turn({ name, payload: decodeValue(payload) }, { timeoutMs: turnMs + 1_000 }).then(
+    const outcome = await this.#ref.turn({ name, payload: checked.value }, { timeoutMs: turnMs + 1_000 }).then(
       (reply): Outcome => ({
         type: 'reply',
-        value: isAsk && name !== 'timerDue' ? encodeValue(reply, asJson) : '',
+        value: audience === 'nobody' ? '' : encodeFor(audience, reply, 'reply'),
         ...(turn.parts.count > 0 && { parts: turn.parts.count }),
       }),
       (error: unknown): Outcome => {
         if (error instanceof ActorCrashed) throw error.cause;
         // Nobody could be told of the refusal of a tell or a timer.
-        if (!Refusal.is(error) || error instanceof ActorClosed || !isAsk || name === 'timerDue') throw error;
-        return { type: 'refusal', code: truncateError(error.code), message: truncateError(error.message) };
+        if (!Refusal.is(error) || error instanceof ActorClosed || audience === 'nobody') throw error;
+        // The cause of another entity's crash is as private as that of its own.
+        const hasFields = audience === 'entity' || (audience === 'sdk' && error.code !== 'ACTOR_CRASHED');
+        return { ...refusalOf(error), ...(hasFields && thrownOf(error)) };
       },
     );
     await turn.answered();
@@ -199,10 +202,11 @@ export class HostedEntity {
 
   #end({ name }: Delivery, { state, tells, timers, bytes, parts, isDeleted }: OpenTurn, outcome: Outcome): void {
     this.#turn = null;
+    this.#state?.endTurn();
     if (outcome.type === 'crash' || isDeleted || this.#stopsAfterTurn) this.#stop();
     this.#unreportedLength += JSON.stringify(outcome).length + parts.bytes;
     if (outcome.type === 'crash') {
-      this.#worker.as(this.name, () => this.#worker.log(`crashed while it handled '${name}': ${outcome.stack || outcome.message}`));
+      this.#logCrash(`while it handled '${name}'`, outcome);
       return void this.#endedTurns.push({ outcome, tells: [], timers: [], ...parts.end() });
     }
     this.#endedTurns.push({ outcome, tells, timers: [...timers.values()], ...parts.end() });
@@ -218,13 +222,22 @@ export class HostedEntity {
     this.#hasSaved = true;
   }
 
+  #logCrash(when: string, { stack, message }: ReturnType<typeof crashOf>): void {
+    this.#worker.as(this.name, () => this.#worker.log(`crashed ${when}: ${stack || message}`));
+  }
+
   #spawn(kind: LoadedKind): Ref<typeof Hosted> {
-    const { system, kinds, running, as } = this.#worker;
+    const { system, kinds, clock, running, as } = this.#worker;
+    const own = { crash: (error: unknown) => (this.#ref === ref ? this.crashed(error) : this.#logCrash('after its end', crashOf(error))) };
+    const within = <T>(run: () => T): T => as(this.name, () => entityContext.run(own, run));
+    this.#state = new SavedState(this.saved);
     const scope: EntityScope = {
       kinds,
       kind,
       id: this.#step.id,
-      saved: this.saved,
+      state: this.#state,
+      clock,
+      within,
       turn: () => {
         if (this.#ref === ref && this.#turn !== null) return this.#turn;
         throw new Error(`${this.name} is not handling a message: a deployed entity saves, sends and sets timers only during a turn`);
@@ -239,13 +252,11 @@ export class HostedEntity {
       protocol: Hosted,
       ...(kind.actor.supervise && { supervise: kind.actor.supervise }),
       start: async (context) => {
-        const started = await as(this.name, () =>
-          kind.actor.start(contextOf(context as unknown as Context<never>, scope), entityOf(scope)),
-        );
+        const started = await within(() => kind.actor.start(contextOf(context as unknown as Context<never>, scope), entityOf(scope)));
         const handlers = started as Readonly<Record<string, (payload: unknown) => unknown>>;
         const missing = kind.actor.protocol.kinds.find((name) => typeof handlers?.[name] !== 'function');
         if (missing !== undefined) throw new MissingHandler(`start returned no handler for '${missing}'`);
-        return { turn: ({ name, payload }) => as(this.name, () => withParts(handlers[name]?.(payload), () => scope.turn().parts)) };
+        return { turn: ({ name, payload }) => within(() => withParts(handlers[name]?.(payload), () => scope.turn().parts)) };
       },
     });
     const ref: Ref<typeof Hosted> = system.spawn({ actor, restart: 'temporary' });
@@ -256,6 +267,7 @@ export class HostedEntity {
   #stop(): void {
     const ref = this.#ref;
     this.#ref = null;
+    this.#state = null;
     this.#stopsAfterTurn = false;
     if (ref === null) return;
     this.#worker.running.delete(ref.path);

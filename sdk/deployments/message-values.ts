@@ -1,58 +1,62 @@
 import { MAX_VALUE_BYTES, PAYLOAD_PREVIEW_LENGTH } from '#contract/deployments/limits.ts';
+import { pathOf } from '#contract/deployments/value-path.ts';
 
-import { decode, encode } from '../workers/values.ts';
+import { classOf, contentsOf, fromClone, toClone } from './exact-values.ts';
 import { previewOf } from './preview.ts';
 
-/** Payloads and replies as text. Clients exchange JSON with an entity, and entities exchange structured clones. */
+/** Payloads, replies and the results of steps as text: empty for undefined, JSON if that is exact, and otherwise `~` and a clone in base64. */
 
-const warned = new Set<string>();
-
-/** What JSON makes of a value that it changes: the name of its kind, and what arrives. */
-function changeOf(original: unknown, encoded: unknown, isInArray: boolean): readonly [string, string] | undefined {
-  if (typeof original === 'number') return Number.isFinite(original) ? undefined : [String(original), 'null'];
-  if (original === undefined) return isInArray ? ['undefined', 'null'] : undefined;
-  if (typeof original === 'function' || typeof original === 'symbol') return [`a ${typeof original}`, isInArray ? 'null' : 'nothing'];
-  if (typeof original !== 'object' || original === null) return undefined;
-  const isPlain = Array.isArray(original) || Object.prototype.toString.call(original) === '[object Object]';
-  if (isPlain && original === encoded) return undefined;
-  const name = (original.constructor as { readonly name?: string } | undefined)?.name ?? 'Object';
-  return [`a value of type ${name}`, typeof encoded === 'string' ? 'text' : encoded === null ? 'null' : 'a plain value'];
-}
-
-function checked(this: Readonly<Record<string, unknown>>, key: string, value: unknown): unknown {
-  if (value instanceof Map || value instanceof Set)
-    throw new TypeError(
-      `a ${value.constructor.name} cannot be sent between a client and an entity as JSON: convert it to an array or an object`,
-    );
-  const [kind, arrival] = changeOf(this[key], value, Array.isArray(this)) ?? [];
-  if (kind === undefined || warned.has(kind)) return value;
-  warned.add(kind);
-  const place = key === '' ? '' : ` at ${JSON.stringify(key)}`;
-  const text = `${kind}${place} arrives as ${arrival}, because clients and deployed entities exchange JSON. Convert it before you send it`;
-  process.emitWarning(text, { code: 'CORPGRID_CHANGED_VALUE' });
-  return value;
-}
-
-/** @throws for a value that cannot be encoded, or is too large */
-export function encodeValue(value: unknown, asJson: boolean): string {
-  if (value === undefined) return '';
-  const text = asJson
-    ? ((JSON.stringify(value, checked) as string | undefined) ?? '')
-    : `~${Buffer.from(encode(value)).toString('base64')}`;
+function limited(text: string): string {
   if (Buffer.byteLength(text) <= MAX_VALUE_BYTES) return text;
   throw new RangeError(
     `a payload or a reply has at most ${MAX_VALUE_BYTES / 1024} KiB when encoded, and this one has ${Buffer.byteLength(text)} bytes`,
   );
 }
 
-/** The payload of a message to an entity, followed by a readable JSON excerpt if that fits. @throws like `encodeValue` */
-export function encodePreviewed(value: unknown): string {
-  const text = encodeValue(value, false);
-  const previewed = text === '' ? '' : `${text} ${previewOf(value, PAYLOAD_PREVIEW_LENGTH)}`;
+/** @throws like `contentsOf`, and RangeError for a value that is too large */
+export function encodeValue(value: unknown, root: string): string {
+  if (value === undefined) return '';
+  const contents = contentsOf(value, root);
+  return limited(contents.isJson ? JSON.stringify(value) : `~${toClone(value, contents).toString('base64')}`);
+}
+
+/** As `encodeValue`. A clone is followed by a readable excerpt if that fits. */
+export function encodePreviewed(value: unknown, root: string): string {
+  const text = encodeValue(value, root);
+  const previewed = text.startsWith('~') ? `${text} ${previewOf(value, PAYLOAD_PREVIEW_LENGTH)}` : text;
   return Buffer.byteLength(previewed) <= MAX_VALUE_BYTES ? previewed : text;
 }
 
 export function decodeValue(text: string): unknown {
   if (text === '') return undefined;
-  return text.startsWith('~') ? decode(Buffer.from(text.slice(1).split(' ', 1).join(''), 'base64')) : JSON.parse(text);
+  return text.startsWith('~') ? fromClone(Buffer.from(text.slice(1).split(' ', 1).join(''), 'base64')) : JSON.parse(text);
+}
+
+/** What a part is, if JSON would falsify it. `converted` is the result of its `toJSON`, or else the part itself. */
+function falsified(part: unknown, converted: unknown, isInArray: boolean): string | undefined {
+  if (ArrayBuffer.isView(part)) return 'bytes';
+  if (part instanceof Date && converted === null) return 'an invalid date';
+  if (typeof converted === 'number') return Number.isFinite(converted) ? undefined : String(converted);
+  if (converted === undefined) return isInArray ? 'undefined' : undefined;
+  if (typeof converted !== 'object') return ['string', 'boolean'].includes(typeof converted) ? undefined : `a ${typeof converted}`;
+  return converted === null || ['Object', 'Array'].includes(classOf(converted)) ? undefined : `an instance of ${classOf(converted)}`;
+}
+
+/** For plain HTTP and the CLI. A date becomes text, and an undefined property is left out. @throws like `encodeValue` */
+export function encodeJson(value: unknown, root: string): string {
+  const places = new Map<unknown, { readonly parent: unknown; readonly key: string }>();
+
+  function checked(this: Readonly<Record<string, unknown>>, key: string, converted: unknown): unknown {
+    const what = falsified(this[key], converted, Array.isArray(this));
+    if (what === undefined) {
+      if (typeof converted === 'object' && !places.has(converted)) places.set(converted, { parent: this, key });
+      return converted;
+    }
+    const keys = [key];
+    for (let place = places.get(this); place !== undefined; place = places.get(place.parent)) keys.unshift(place.key);
+    const path = pathOf(root, keys.slice(1));
+    throw Object.assign(new TypeError(`${path} is ${what}, which JSON cannot hold: convert it, or call with the SDK`), { path });
+  }
+
+  return limited(JSON.stringify(value, checked) ?? '');
 }

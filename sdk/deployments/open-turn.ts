@@ -1,14 +1,18 @@
-import { MAX_OPEN_ASKS, MAX_TURN_BYTES, MAX_TURN_EFFECTS } from '#contract/deployments/limits.ts';
-import type { Outcome, Request, Send, Step, Turn } from '#contract/deployments/turns.ts';
+import { MAX_OPEN_ASKS, MAX_TURN_BYTES, MAX_TURN_EFFECTS, stepKey } from '#contract/deployments/limits.ts';
+import type { Outcome, Progress, Request, Send, Step, StepRequest, Turn } from '#contract/deployments/turns.ts';
 import { Refusal } from '#runtime/actor/errors.ts';
 import type { Host } from '#runtime/actor/host.ts';
 import { askAfterTell } from '#runtime/cluster/ask-graph.ts';
 
-import { decodeValue } from './message-values.ts';
+import { computeStep } from './entity-context.ts';
+import { repeatedStep } from './entity-rules.ts';
+import { errorOfRefusal } from './failures.ts';
+import { decodeValue, encodeValue } from './message-values.ts';
 import { type Audience, TurnParts } from './turn-parts.ts';
 
-/** What an entity has done in its current turn. Only its asks and the values that it yields leave the worker before the turn has ended. */
+/** What an entity has done in its current turn. Only its asks, steps and yielded values leave the worker before the turn has ended. */
 export class OpenTurn {
+  readonly id: string;
   state: Uint8Array | undefined;
   isDeleted = false;
   readonly parts: TurnParts;
@@ -24,17 +28,21 @@ export class OpenTurn {
   readonly #answers = new Map<string, Outcome>();
   readonly #awaited = new Map<string, (outcome: Outcome) => void>();
   readonly #askCounts = new Map<string, number>();
-  #requests: Request[] = [];
+  readonly #steps = new Map<string, Promise<unknown>>();
+  readonly #requests: Request[] = [];
+  readonly #stepRequests: StepRequest[] = [];
+  readonly #reused: string[] = [];
   #onAnswered: (() => void) | undefined;
 
-  constructor(host: Host, onRequest: () => void, audience: Audience) {
+  constructor(host: Host, onRequest: () => void, audience: Audience, id: string) {
+    this.id = id;
     this.parts = new TurnParts(audience, onRequest);
     this.#host = host;
     this.#onRequest = onRequest;
     this.failure = new Promise((resolve) => void (this.fail = (error) => resolve({ error })));
   }
 
-  /** Whether an ask of this turn has no answer yet. */
+  /** Whether a request of this turn has no answer yet. */
   get waits(): boolean {
     return this.#awaited.size > 0;
   }
@@ -55,8 +63,11 @@ export class OpenTurn {
     this.timers.clear();
   }
 
-  /** @throws if this turn has sent a tell to the same entity, which the ask would overtake */
-  async ask(send: Send, timeoutMs: number): Promise<unknown> {
+  /**
+   * @param digest identifies the payload
+   * @throws if this turn has sent a tell to the same entity, which the ask would overtake
+   */
+  async ask(send: Send, digest: string, timeoutMs: number): Promise<unknown> {
     const target = `${send.kind}/${send.id}`;
     if (this.tells.some(({ kind, id }) => kind === send.kind && id === send.id)) throw askAfterTell(target, send.message);
     const timeoutRefusal = {
@@ -65,20 +76,34 @@ export class OpenTurn {
       message: `${target} did not answer '${send.message}' within ${timeoutMs} ms`,
     } as const;
     if (!(timeoutMs > 0)) throw new Refusal(timeoutRefusal.code, timeoutRefusal.message);
-    if (this.#awaited.size >= MAX_OPEN_ASKS) throw new RangeError(`a turn has at most ${MAX_OPEN_ASKS} open asks`);
-    this.#reserveEffect(send.payload.length);
-    const outcome = await new Promise<Outcome>((resolve) => {
-      const timer = this.#host.scheduler.after(timeoutMs, () => this.answer([[key, timeoutRefusal]]));
-      const key = this.#request(send, (answer) => {
-        timer.cancel();
-        resolve(answer);
-      });
-    });
+    this.#reserveRequest(send.payload.length);
+    const name = `${send.kind}\n${send.id}\n${send.message}\n${digest}`;
+    const count = (this.#askCounts.get(name) ?? 0) + 1;
+    const key = `${name}\n${count}`;
+    this.#askCounts.set(name, count);
+    if (this.#answers.has(key)) this.#reused.push(key);
+    const timer = this.#host.scheduler.after(timeoutMs, () => this.answer([[key, timeoutRefusal]]));
+    const outcome = await this.#request(key, send.payload.length, () => this.#requests.push({ ...send, key, byPayload: true }));
+    timer.cancel();
     if (outcome.type === 'reply') return decodeValue(outcome.value);
-    if (outcome.type === 'refusal') throw new Refusal(outcome.code, outcome.message);
+    if (outcome.type === 'refusal') throw errorOfRefusal(outcome);
+    if (outcome.type === 'invalid') throw new Refusal('BAD_REQUEST', outcome.message, { path: outcome.path });
     throw new Refusal('ACTOR_CRASHED', `${target} crashed while it handled '${send.message}': ${outcome.message}`, {
-      cause: new Error(outcome.message),
+      cause: decodeValue(outcome.thrown ?? '') ?? new Error(outcome.message),
     });
+  }
+
+  /** Resolves to a copy of the stored result, so that the first run of the turn sees the same value as a later one. */
+  async once(name: string, compute: () => unknown): Promise<unknown> {
+    if (this.#steps.has(name)) throw repeatedStep(name);
+    const result = this.#runStep(name, compute);
+    this.#steps.set(name, result);
+    try {
+      return await result;
+    } catch (error) {
+      this.#steps.delete(name);
+      throw error;
+    }
   }
 
   /** Settles the turn's asks. A repeated turn also gets the answers of its earlier run, which are kept until it asks again. */
@@ -92,33 +117,51 @@ export class OpenTurn {
     if (!this.waits) this.#onAnswered?.();
   }
 
-  /** Resolves when all asks of the turn have their answers, including those that its handler did not await. */
+  /** Resolves when all asks and steps of the turn have ended, including those that its handler did not await. */
   async answered(): Promise<void> {
-    while (this.waits) await new Promise<void>((resolve) => void (this.#onAnswered = resolve));
-  }
-
-  takeRequests(): Request[] {
-    const requests = this.#requests;
-    this.#requests = [];
-    for (const { payload } of requests) this.bytes -= payload.length;
-    return requests;
-  }
-
-  #request(send: Send, settle: (outcome: Outcome) => void): string {
-    const name = `${send.kind}\n${send.id}\n${send.message}`;
-    const count = (this.#askCounts.get(name) ?? 0) + 1;
-    const key = `${name}\n${count}`;
-    this.#askCounts.set(name, count);
-    const known = this.#answers.get(key);
-    if (known === undefined) {
-      this.#awaited.set(key, settle);
-      this.#requests.push({ ...send, key });
-      this.#onRequest();
-    } else {
-      this.bytes -= send.payload.length;
-      settle(known);
+    for (let ended = 0; this.waits || ended !== this.#steps.size;) {
+      ended = this.#steps.size;
+      await Promise.allSettled(this.#steps.values());
+      if (this.waits) await new Promise<void>((resolve) => void (this.#onAnswered = resolve));
     }
-    return key;
+  }
+
+  takeRequests(): Pick<NonNullable<Progress['open']>, 'requests' | 'reused' | 'steps'> {
+    const requests = this.#requests.splice(0);
+    const steps = this.#stepRequests.splice(0);
+    const reused = this.#reused.splice(0);
+    for (const { payload } of requests) this.bytes -= payload.length;
+    for (const { value = '' } of steps) this.bytes -= value.length;
+    return { requests, ...(reused.length > 0 && { reused }), ...(steps.length > 0 && { steps }) };
+  }
+
+  async #runStep(name: string, compute: () => unknown): Promise<unknown> {
+    this.#reserveRequest(0);
+    const found = await this.#request(stepKey(name, 'lookup'), 0, () => this.#stepRequests.push({ name }));
+    if (found.type === 'reply') return decodeValue(found.value);
+    const value = encodeValue(await computeStep(name, compute), `once(${JSON.stringify(name)})`);
+    this.#reserveRequest(value.length);
+    const stored = await this.#request(stepKey(name, 'store'), value.length, () => this.#stepRequests.push({ name, value }));
+    return decodeValue(stored.type === 'reply' ? stored.value : value);
+  }
+
+  /** Resolves to the answer with this key. `send` is called unless an earlier run of the turn has received it. */
+  #request(key: string, reservedBytes: number, send: () => void): Promise<Outcome> {
+    const known = this.#answers.get(key);
+    if (known !== undefined) {
+      this.bytes -= reservedBytes;
+      return Promise.resolve(known);
+    }
+    return new Promise((resolve) => {
+      this.#awaited.set(key, resolve);
+      send();
+      this.#onRequest();
+    });
+  }
+
+  #reserveRequest(bytes: number): void {
+    if (this.#awaited.size >= MAX_OPEN_ASKS) throw new RangeError(`a turn has at most ${MAX_OPEN_ASKS} open asks and steps`);
+    this.#reserveEffect(bytes);
   }
 
   #reserveEffect(bytes: number): void {

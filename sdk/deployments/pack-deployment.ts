@@ -21,6 +21,8 @@ export async function packDeployment({
   anyPool: _anyPool,
   retryForSeconds: _retryForSeconds,
   skipTrial: _skipTrial,
+  reset: _reset,
+  onInherited: _onInherited,
   onWaiting: _onWaiting,
   limits,
   ...options
@@ -32,7 +34,7 @@ export async function packDeployment({
     files,
     entry: placeOf(entry),
     args: [],
-    options: ['name', 'anyPool', 'retryForSeconds', 'skipTrial', 'onWaiting'],
+    options: ['name', 'anyPool', 'retryForSeconds', 'skipTrial', 'reset', 'onInherited', 'onWaiting'],
     provides: 'corpgrid',
   };
   return packModule({ ...options, limits: { timeoutSeconds: DEFAULT_TURN_SECONDS, ...limits } }, name, program);

@@ -2,6 +2,7 @@ import type { PartListener } from '#contract/api/deployments.ts';
 import { Refusal } from '#runtime/actor/errors.ts';
 
 import type { EntityStream } from './deployments.ts';
+import { decodeValue } from './message-values.ts';
 
 const RESTART = Symbol('restart');
 
@@ -25,7 +26,11 @@ export class PartStream implements EntityStream {
       this.#unread?.push(item);
       this.#wake();
     };
-    const listener = { position: undefined as string | undefined, part: add, restart: () => add(RESTART) };
+    const listener = {
+      position: undefined as string | undefined,
+      part: (value: string, position: string) => add(decodeValue(value), position),
+      restart: () => add(RESTART),
+    };
     const end = (): void => {
       this.#isOver = true;
       this.#wake();

@@ -2,10 +2,14 @@ import { MAX_UNREPORTED_PARTS, MAX_VALUE_BYTES, PART_OVERHEAD } from '#contract/
 import type { Parts } from '#contract/deployments/turns.ts';
 
 import type { PartSink } from './handler-parts.ts';
-import { decodeValue, encodeValue } from './message-values.ts';
+import { decodeValue, encodeJson, encodeValue } from './message-values.ts';
 
-/** Who gets the reply of a turn. Only a client also gets its parts: the values that the handler yields. */
-export type Audience = 'client' | 'entity' | 'nobody';
+/** Who gets the reply of a turn: a client that reads JSON, the SDK, or an entity. Only the first two also get its parts. */
+export type Audience = 'json' | 'sdk' | 'entity' | 'nobody';
+
+/** @throws like `encodeValue` */
+export const encodeFor = (audience: Audience, value: unknown, root: string): string =>
+  (audience === 'json' ? encodeJson : encodeValue)(value, root);
 
 /** The parts that the handler of one turn has yielded. */
 export class TurnParts implements PartSink {
@@ -35,9 +39,9 @@ export class TurnParts implements PartSink {
   async add(part: unknown): Promise<void> {
     if (this.#isOver) throw new Error('the turn has ended');
     if (this.#audience === 'nobody') return;
-    const value = encodeValue(part, this.#audience === 'client');
+    const value = encodeFor(this.#audience, part, 'part');
     // Small structured clones are several times larger on their own than in a list.
-    if ((this.#allLength += value.length + 1) > (this.#audience === 'client' ? 1 : 8) * MAX_VALUE_BYTES) this.#all = null;
+    if ((this.#allLength += value.length / (value.startsWith('~') ? 8 : 1) + 1) > MAX_VALUE_BYTES) this.#all = null;
     this.#all?.push(value);
     if (this.#audience === 'entity') return;
     this.#unreported.push(value);

@@ -3,8 +3,8 @@ import type { Batch, Report, Step } from '#contract/deployments/turns.ts';
 import type { Host } from '#runtime/actor/host.ts';
 import { createSystem } from '#runtime/actor/system.ts';
 
-import { decode } from '../workers/values.ts';
 import { kindsOf } from './entity-kinds.ts';
+import { fromClone } from './exact-values.ts';
 import { HostedEntity, type Worker } from './hosted-entity.ts';
 import { previewOf } from './preview.ts';
 import { VersionTrial } from './version-trial.ts';
@@ -29,19 +29,24 @@ export class TurnRunner {
   /** The least recently used first. */
   readonly #entities = new Map<string, HostedEntity>();
   #tags = 0;
+  /** From the worker's monotonic clock to the coordinator's wall clock. The batch that arrived fastest gives the best estimate. */
+  #clockOffset: number | undefined;
   #onProgress = (): void => {};
 
   /** @throws if the module has no valid kinds */
   constructor(module: Readonly<Record<string, unknown>>, host: Host, { as, log }: Pick<Worker, 'as' | 'log'>) {
     const running = new Map<string, HostedEntity>();
     const system = createSystem({ name: 'entities', host, onCrash: ({ path, error }) => running.get(path)?.crashed(error) });
-    this.#worker = { host, system, kinds: kindsOf(module), running, as, log, progressed: () => this.#onProgress() };
+    const wall = (): number => host.clock.wall();
+    const clock = { wall, now: () => (this.#clockOffset === undefined ? wall() : host.clock.now() + this.#clockOffset) };
+    this.#worker = { host, clock, system, kinds: kindsOf(module), running, as, log, progressed: () => this.#onProgress() };
     this.trial = new VersionTrial(this.#worker);
     this.#id = [host.random(), host.random()].map((n) => n.toString(36).slice(2)).join('');
   }
 
-  async run({ steps, trial, turnMs, runsToEnd }: Batch): Promise<Report> {
+  async run({ steps, trial, now, turnMs, runsToEnd }: Batch): Promise<Report> {
     const { host, kinds } = this.#worker;
+    if (now !== undefined) this.#clockOffset = Math.max(this.#clockOffset ?? -Infinity, now - host.clock.now());
     if (steps.length === 0) {
       const tried = trial && { trial: await this.trial.run(trial, turnMs) };
       return { worker: this.#id, kinds: Array.from(kinds.values(), ({ description }) => description), ...tried, steps: [] };
@@ -115,7 +120,7 @@ export class TurnRunner {
     const steps = targets.map((entity) => {
       if (typeof entity === 'string') return entity;
       const { state, ...progress } = entity.report(bytes > REPORT_BYTES);
-      const preview = state !== undefined && entity.saved !== null && { preview: previewOf(decode(entity.saved), STATE_PREVIEW_LENGTH) };
+      const preview = state !== undefined && entity.saved !== null && { preview: previewOf(fromClone(entity.saved), STATE_PREVIEW_LENGTH) };
       const step = { tag: entity.tag, ...progress, ...preview };
       bytes += Buffer.byteLength(JSON.stringify(step)) + (state?.length ?? 0);
       return state === undefined ? step : { ...step, state };

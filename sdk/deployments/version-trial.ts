@@ -2,7 +2,8 @@ import { MAX_ERROR_LENGTH } from '#contract/deployments/limits.ts';
 import type { Report, Trial } from '#contract/deployments/turns.ts';
 
 import type { LoadedKind } from './entity-kinds.ts';
-import { crashOf, HostedEntity, MissingHandler, type Worker } from './hosted-entity.ts';
+import { crashOf } from './failures.ts';
+import { HostedEntity, MissingHandler, type Worker } from './hosted-entity.ts';
 import { OpenTurn } from './open-turn.ts';
 
 /** The trial starts no entity after this time, or after half a turn's time limit if that is less. Each gets half of the trial's time. */
@@ -56,15 +57,16 @@ export class VersionTrial {
 
   async #start(entity: HostedEntity, kind: LoadedKind, limitMs: number): Promise<{ readonly error: unknown } | null> {
     const { host, log } = this.#worker;
-    const turn = new OpenTurn(host, () => {}, 'nobody');
-    turn.ask = () => new Promise(() => void this.blocked());
+    const turn = new OpenTurn(host, () => {}, 'nobody', 'trial');
+    const hang = (): Promise<never> => new Promise(() => void this.blocked());
+    Object.assign(turn, { ask: hang, once: hang });
     const givenUp = new Promise<'given up'>((resolve) => void (this.#giveUp = () => resolve('given up')));
     const limit = host.scheduler.after(limitMs, this.#giveUp);
     const result = await Promise.race([turn.failure, entity.tryStart(kind, turn, 2 * limitMs), givenUp]);
     limit.cancel();
     entity.close();
     if (result !== 'given up') return result;
-    log(`the trial of ${entity.name} proves nothing: its start waits for another entity or the network, or takes long`);
+    log(`the trial of ${entity.name} proves nothing: its start waits for another entity, a step or the network, or takes long`);
     return null;
   }
 }

@@ -40,12 +40,15 @@ class CopyingDeserializer extends DefaultDeserializer {
   }
 }
 
-/** @throws if the bytes are damaged */
-export function decode(bytes: Uint8Array): unknown {
+/** Reads the values in these bytes, one after another. @throws if they are damaged */
+export function readerOf(bytes: Uint8Array): DefaultDeserializer {
   const reader = new CopyingDeserializer(bytes);
   reader.readHeader();
-  return reader.readValue();
+  return reader;
 }
+
+/** @throws if the bytes are damaged */
+export const decode = (bytes: Uint8Array): unknown => readerOf(bytes).readValue();
 
 function isCloneable(value: unknown): boolean {
   try {

@@ -65,8 +65,8 @@ export const DeploymentMessage = defineEntity({
     /** The period of a timer that repeats. */
     everyMs: p.bigint('number').nullable(),
     failingSince: p.bigint('number').nullable(),
-    /** The message `number` that a retried timer had in its first try. */
-    turn: p.bigint('number').nullable(),
+    /** The id of its turn, which a retry keeps. Null: its `number`. */
+    turn: p.text().nullable(),
   },
   indexes: [
     { name: 'deployment_messages_of_entity', properties: ['deployment', 'kind', 'id', 'timer'] },
@@ -75,7 +75,7 @@ export const DeploymentMessage = defineEntity({
   ],
 });
 
-/** The outcome of a call with an idempotency key. */
+/** The outcome of a call with an idempotency key, or of an ask or a recorded step of a turn. */
 export const DeploymentCall = defineEntity({
   name: 'DeploymentCall',
   tableName: 'deployment_calls',
@@ -86,6 +86,13 @@ export const DeploymentCall = defineEntity({
     digest: p.text(),
     outcome: p.text(),
     at: p.bigint('number'),
+    /** The turn that made the ask or the step. */
+    turn: p.text().nullable(),
+    /** The payload and the reply of an ask, for the error of a retry that changes it. */
+    summary: p.text().nullable(),
   },
-  indexes: [{ name: 'deployment_calls_age', properties: ['deployment', 'at'] }],
+  indexes: [
+    { name: 'deployment_calls_age', properties: ['deployment', 'at'] },
+    { name: 'deployment_calls_of_turn', properties: ['deployment', 'turn'], where: 'turn is not null' },
+  ],
 });

@@ -64,7 +64,7 @@ function touchedEntities({ id }: Ownership, { entities, ended, deleted }: Deploy
   `;
 }
 
-function writesOf({ entities, messages, removed, cancelled, deleted, ended, calls }: DeploymentCommit): RawBuilder<unknown>[] {
+function writesOf({ entities, messages, removed, cancelled, deleted, ended, calls, endedTurns }: DeploymentCommit): RawBuilder<unknown>[] {
   // `own` is the deployment's updated row, and is empty if the ownership is lost. `offset 0` forces one index lookup per row.
   const writes = [];
   if (entities.length > 0) writes.push(writeEntities(entities));
@@ -74,7 +74,7 @@ function writesOf({ entities, messages, removed, cancelled, deleted, ended, call
         (deployment, number, kind, id, message, payload, crashes, timer, due_at, every_ms, failing_since, turn, error)
       select own.id, n.* from own, json_to_recordset(${json(messages)}) n (
         number bigint, kind text, id text, message text, payload text, crashes int, timer text, "dueAt" bigint, "everyMs" bigint,
-        "failingSince" bigint, turn bigint, error text
+        "failingSince" bigint, turn text, error text
       )
       on conflict (deployment, number) do update set crashes = excluded.crashes, timer = excluded.timer, due_at = excluded.due_at,
         failing_since = excluded.failing_since, turn = excluded.turn, error = excluded.error
@@ -114,11 +114,13 @@ function writesOf({ entities, messages, removed, cancelled, deleted, ended, call
   }
   if (calls.length > 0) {
     writes.push(sql`
-      insert into deployment_calls (deployment, key, digest, outcome, at)
+      insert into deployment_calls (deployment, key, digest, outcome, at, turn, summary)
       select own.id, n.* from own, json_to_recordset(${json(calls.map((call) => ({ ...call, outcome: JSON.stringify(call.outcome) })))})
-        n (key text, digest text, outcome text, at bigint)
+        n (key text, digest text, outcome text, at bigint, turn text, summary text)
     `);
   }
+  if (endedTurns.length > 0)
+    writes.push(sql`delete from deployment_calls where deployment = (select id from own) and turn = any(${[...endedTurns]}::text[])`);
   return writes;
 }
 

@@ -138,20 +138,22 @@ export function deploymentMethods(db: Database): DeploymentMethods {
         union all
         select id, null, null, null from api_keys where id = any((select ${[...apiKeys]}::text[])::text[]) and revoked_at is null
       `;
-      const rows = await asOwner<Omit<CallRow, 'outcome'> & { outcome: string | null }>(owner, query);
+      const rows = await asOwner<Pick<CallRow, 'key' | 'digest' | 'at'> & { outcome: string | null }>(owner, query);
       const valid = new Set(rows.flatMap(({ key, outcome }) => (outcome === null ? key : [])));
       return {
         calls: rows.flatMap(({ outcome, ...row }) => (outcome === null ? [] : { ...row, outcome: JSON.parse(outcome) as Outcome })),
         revoked: apiKeys.filter((id) => !valid.has(id)),
       };
     },
-    async pruneCalls(deployment, before, limit) {
-      const { numAffectedRows } = await sql`
-        delete from deployment_calls
-        where ctid = any(array(select ctid from deployment_calls where deployment = ${deployment} and at < ${before} limit ${limit}))
-      `.execute(db);
-      return Number(numAffectedRows);
-    },
+    recordedAsks: (owner, turns) =>
+      asOwner(
+        owner,
+        sql`
+          select key, digest, turn, summary from deployment_calls
+          where deployment = ${owner.id} and turn = any(${[...turns]}::text[]) and summary is not null order by key collate "C"
+        `,
+      ),
+    pruneCalls: (deployment, before, limit) => pruneCalls(db, deployment, before, limit),
     deploymentMessages(of, { which, entity, after = 0, limit }) {
       const query = sql`
         select number, kind, id, message, payload, crashes, timer, due_at as "dueAt", every_ms as "everyMs",
@@ -208,6 +210,17 @@ export function deploymentMethods(db: Database): DeploymentMethods {
       return rows.sort((a, b) => a.id - b.id).map((row) => ({ ...row, bytes: new Uint8Array(row.bytes) }));
     },
   };
+}
+
+async function pruneCalls(db: Database, deployment: string, before: number, limit: number): Promise<number> {
+  const { numAffectedRows } = await sql`
+    delete from deployment_calls where ctid = any(array(
+      select ctid from deployment_calls c where deployment = ${deployment} and at < ${before} and (c.turn is null or not exists (
+        select from deployment_messages m where m.deployment = ${deployment} and coalesce(m.turn, m.number::text) = c.turn
+      )) limit ${limit}
+    ))
+  `.execute(db);
+  return Number(numAffectedRows);
 }
 
 function purge(db: Database, owner: Ownership): Promise<boolean> {

@@ -14,6 +14,7 @@ import {
   type MessageRow,
   type Ownership,
   STATE_PAGE_BYTES,
+  turnOf,
 } from '../deployments.ts';
 
 /** The rows of one deployment in memory, for `corpgrid/testing` and the simulation. The store's contract suite checks these rules. */
@@ -39,6 +40,7 @@ type Read =
   | 'sampleEntities'
   | 'messageNames'
   | 'timerNames'
+  | 'recordedAsks'
   | 'deploymentMessages'
   | 'countTimers'
   | 'listEntities'
@@ -67,9 +69,19 @@ export function listed({ row, messages }: MemoryDeployment): ListedDeployment {
   return { ...row, setAside: [...messages.values()].filter(MESSAGE_FILTERS['set-aside']).length };
 }
 
+/** The rows that `pruneCalls` may delete. */
+export function oldCalls({ calls, messages }: MemoryDeployment, before: number): CallRow[] {
+  const open = new Set<string | null>(Array.from(messages.values(), turnOf));
+  return [...calls.values()].filter(({ at, turn }) => at < before && !open.has(turn));
+}
+
 /** @param read runs the read of one method on the deployment's rows */
 export function deploymentReads(
-  read: <T>(method: Read, of: Ownership | string, work: (rows: Pick<MemoryDeployment, 'entities' | 'messages'>) => T) => Promise<T>,
+  read: <T>(
+    method: Read,
+    of: Ownership | string,
+    work: (rows: Pick<MemoryDeployment, 'entities' | 'messages' | 'calls'>) => T,
+  ) => Promise<T>,
 ): Pick<DeploymentMethods, Read> {
   return {
     entityStates: (of, names) =>
@@ -108,6 +120,14 @@ export function deploymentReads(
           return timers.length > Math.max(0, moreThan) ? { ...entity, timers } : [];
         });
       }),
+    recordedAsks: (owner, turns) =>
+      read('recordedAsks', owner, ({ calls }) =>
+        [...calls.values()]
+          .flatMap(({ key, digest, turn, summary }) =>
+            turn !== null && summary !== null && turns.includes(turn) ? { key, digest, turn, summary } : [],
+          )
+          .sort((a, b) => compare(a.key, b.key)),
+      ),
     deploymentMessages: (of, { which, entity, after = 0, limit }) =>
       read('deploymentMessages', of, ({ messages }) =>
         [...messages.values()]
@@ -158,6 +178,8 @@ export function commitTo(writer: Writer, deployment: MemoryDeployment, commit: D
   }
   for (const number of commit.removed) writer.remove(messages, number);
   for (const message of commit.messages) writer.put(messages, message.number, message);
+  for (const { key, turn } of commit.endedTurns.length === 0 ? [] : calls.values())
+    if (turn !== null && commit.endedTurns.includes(turn)) writer.remove(calls, key);
   for (const call of commit.calls) {
     if (calls.has(call.key)) throw new Error(`duplicate key ${call.key} in deployment_calls`);
     writer.put(calls, call.key, call);

@@ -30,6 +30,7 @@ const NOTHING = {
   deleted: [],
   ended: [],
   calls: [],
+  endedTurns: [],
 };
 
 const named = (id: string) => ({ kind: 'cart', id });
@@ -72,7 +73,7 @@ export function storeDeploymentsContract(open: OpenStore): void {
       const { store, owner, commit } = await sceneOf(open);
       const stale = { ...owner };
       await commit({ turns: 2, seconds: 0.5 });
-      const calls = [{ key: 'k', digest: 'd', outcome: { type: 'reply', value: '1' }, at: 1 }] as const;
+      const calls = [{ key: 'k', digest: 'd', outcome: { type: 'reply', value: '1' }, at: 1, turn: null, summary: null }] as const;
       const write = { ...NOTHING, stamp: 'other', turns: 1, entities: [change('a', null)], messages: [message(1)], calls };
       for (const other of [stale, { ...owner, epoch: owner.epoch + 1 }]) {
         await expect(store.commitDeployment(other, write)).rejects.toThrow(StaleEpoch);
@@ -146,7 +147,7 @@ export function storeDeploymentsContract(open: OpenStore): void {
         dueAt: 2 ** 41,
         everyMs: 100,
         failingSince: 2 ** 40,
-        turn: 7,
+        turn: 'first',
         crashes: 1,
       });
       await commit({
@@ -209,10 +210,24 @@ export function storeDeploymentsContract(open: OpenStore): void {
       expect(await sweep()).toEqual([]);
     });
 
+    it('keeps the asks and steps of a turn while its message is stored, until the turn ends', async () => {
+      const { store, owner, commit } = await sceneOf(open);
+      const outcome = { type: 'reply', value: '1' } as const;
+      const ask = (key: string, turn: string) => ({ key, digest: 'd', turn, summary: 'sent' });
+      const asks = [ask('b', 'first'), ask('a', 'first'), ask('c', '2'), ask('d', 'of a call')];
+      const calls = [...asks, { key: 'step', digest: '', turn: 'first', summary: null }].map((one) => ({ ...one, outcome, at: 1 }));
+      await commit({ calls, messages: [{ ...message(1), turn: 'first' }, message(2)] });
+      expect(await store.pruneCalls(ID, 9, 9)).toBe(1);
+      expect(await store.recordedAsks(owner, ['first', 'of a call'])).toEqual([ask('a', 'first'), ask('b', 'first')]);
+      await commit({ removed: [1], endedTurns: ['first'] });
+      expect((await store.findCalls(owner, ['a', 'b', 'c', 'step'], [])).calls).toMatchObject([{ key: 'c' }]);
+    });
+
     it('forgets old calls, hides its jobs, keeps the objects of its versions, and leaves nothing when it is purged', async () => {
       const { scene, store, owner, commit } = await sceneOf(open);
       const call = (key: string, at: number) =>
         ({ key, digest: 'd', outcome: { type: 'refusal', code: 'NO', message: '\0' }, at }) as const;
+      const calls = [call('old', 1), call('new', 2)].map((one) => ({ ...one, turn: null, summary: null }));
       const version: VersionRow = {
         id: JOB,
         version: 1,
@@ -222,7 +237,7 @@ export function storeDeploymentsContract(open: OpenStore): void {
         createdAt: 1,
         createdBy: 'ann',
       };
-      await commit({ versions: [version], calls: [call('old', 1), call('new', 2)], entities: [change('a', null)], messages: [message(1)] });
+      await commit({ versions: [version], calls, entities: [change('a', null)], messages: [message(1)] });
       expect(await store.pruneCalls(ID, 2, 10)).toBe(1);
       for (const id of ['valid', 'revoked'])
         await store.createApiKey({ id, tenant: 'acme', name: id, role: 'submitter', createdAt: 1, revokedAt: null }, id);

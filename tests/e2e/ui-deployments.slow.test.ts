@@ -39,6 +39,16 @@ describeRealGridUi('deployments', (ui) => {
     },
   );
 
+  it('shows each new state of an entity through its watch', async () => {
+    const page = await ui.open('/deployments/notes');
+    await page.getByRole('link', { name: 'n100', exact: true }).click();
+    await page.getByText(', live').waitFor();
+    // Without this route, the page's polls cannot bring the state.
+    await page.route('**/api/deployments/notes/entities/note/n100', () => {});
+    await notes.call('note', 'n100', 'write', 'honey');
+    await page.getByRole('region', { name: 'State' }).getByText('honey').waitFor();
+  });
+
   it('pages through entities, and finds them by the beginning of their ids', async () => {
     const page = await ui.open('/deployments/notes');
     const ids = () => page.getByRole('tabpanel').getByRole('rowheader').allInnerTexts();

@@ -176,7 +176,7 @@ it('has default limits, which an admin changes', async () => {
 });
 
 it('tries a version without reaching the network, and keeps the old one if it cannot read a state', async () => {
-  const flags = ['--name', 'shop', '--no-environment', '--memory', '256M', '--retry-for', '10m'];
+  const flags = ['--name', 'shop', '--reset', '--no-environment', '--memory', '256M', '--retry-for', '10m'];
   const strict = (...more: string[]) => grid.corpgrid('deploy', path.join(cwd, 'strict.mjs'), ...flags, ...more);
   expect(await strict()).toMatchObject({
     code: 1,

@@ -186,6 +186,22 @@ export const MUTATIONS: readonly KnownMutation[] = [
     replace: 'this.#pending.get(key)',
   },
   {
+    name: 'a retried turn may change the payload of an ask',
+    world: 'bank',
+    seed: 1,
+    file: 'actors/deployment/earlier-asks.ts',
+    find: 'ask.digest === digest && !asked.has(ask.key)',
+    replace: 'false',
+  },
+  {
+    name: 'a retried turn does not get the result of its step',
+    world: 'bank',
+    seed: 1,
+    file: 'sdk/deployments/open-turn.ts',
+    find: "if (found.type === 'reply') return decodeValue(found.value);",
+    replace: '',
+  },
+  {
     name: 'an entity replies before its turn is committed',
     world: 'bank',
     seed: 14,

@@ -18,11 +18,13 @@ interface DeployFlags extends JobFlags, GridOptions {
   readonly anyPool?: true;
   readonly retryFor?: string;
   readonly skipTrial?: true;
+  readonly reset?: true;
   readonly tenant?: string;
 }
 
 const EXAMPLES = `
-Each named export that is an actor becomes a kind of entity. Deploying a name again adds a version, which keeps the entities' state.
+Each named export that is an actor becomes a kind of entity. Deploying a name again adds a version, which keeps the entities' state
+and inherits the flags of the current version. A flag that you give replaces the earlier one, and --env the variable of its name.
 
 Examples:
   corpgrid deploy ./tickets.js --name support --grid-models
@@ -45,13 +47,14 @@ async function deploy(module: string, flags: DeployFlags): Promise<void> {
     const other = await (await import('#bin/advice/other-files.ts')).otherKindError(module);
     throw new GridError('BAD_SPEC', `${module} is not a JavaScript or TypeScript module`, { fix: other?.fix ?? fix });
   }
-  const [{ jobOfFlags, namingFlags }, { deployModule }] = await Promise.all([
+  const [{ jobOfFlags, namingFlags }, { deployModule }, { flagsOf }] = await Promise.all([
     import('#sdk/client/run-flags/job-of-flags.ts'),
     import('#sdk/deployments/deployment-handle.ts'),
+    import('./inherited-flags.ts'),
   ]);
   const { written } = jobOfFlags(['node'], flags);
   const { version: _version, run: _run, ...fields } = written as Omit<DeployOptions, 'module'> & { version: number; run: unknown };
-  const { trusted, anyPool = false, retryFor, skipTrial } = flags;
+  const { trusted, anyPool = false, retryFor, skipTrial, reset = false } = flags;
   const constraints = trusted !== undefined && { constraints: { ...fields.constraints, trusted } };
   const options = {
     ...fields,
@@ -59,8 +62,11 @@ async function deploy(module: string, flags: DeployFlags): Promise<void> {
     anyPool,
     ...(retryFor !== undefined && { retryForSeconds: parseSeconds(retryFor, '--retry-for', MAX_RETRY_DAYS) }),
     ...(skipTrial && { skipTrial }),
+    reset,
     module,
     ...(flags.tenant !== undefined && { tenant: flags.tenant }),
+    onInherited: (inherited: object, version: number) =>
+      note(`inherited from version ${version} (--reset drops them): ${flagsOf(inherited).join(' ')}`),
     onWaiting: note,
   };
   printDeployed(await deployModule(clientOf(flags), options).catch((error: unknown) => Promise.reject(namingFlags(error))), flags);
@@ -75,6 +81,7 @@ export function deployCommand(program: Command): void {
     .requiredOption('--name <name>', 'the name of the deployment')
     .option('--retry-for <duration>', 'how long to retry a failing tell or timer (default: 5 tries for a tell, 1h for a timer)')
     .option('--skip-trial', 'take over without first starting the version on a sample of the stored states')
+    .option('--reset', 'inherit no flags of the current version, except --trusted and --pool')
     .optionsGroup('Environment (default: Node 26, and the installed versions of the packages that the module imports):')
     .option('--npm <packages>', 'npm packages, a package.json or a package-lock.json; repeatable', repeated)
     .option('--conda <packages>', 'conda packages, or an environment.yml; repeatable', repeated)

@@ -6,6 +6,8 @@ import { CLI } from '#bin/terminal/cli-name.ts';
 import { limitsText, printDeployment, printDeployments, printEntities, printEntity } from '#bin/terminal/deployment-lines.ts';
 import { EXIT, note, print, printError, printJson, withoutControls } from '#bin/terminal/print.ts';
 import { mayRead } from '#contract/api/owner-check.ts';
+import { INEXACT_NUMBER, inexactNumberIn } from '#contract/deployments/inexact-number.ts';
+import { parseExactJson } from '#contract/inference/exact-json.ts';
 import { Refusal } from '#runtime/actor/errors.ts';
 import { GridError, messageOf } from '#runtime/errors.ts';
 import { retrying } from '#sdk/client/follow.ts';
@@ -24,11 +26,13 @@ const FOLLOW_MS = 500;
 const MAX_STORAGE_MIB = 1024 ** 3;
 
 const handleOf = (name: string, options: Options): Deployment =>
-  deploymentHandle(clientOf(options), { name, tenant: options.tenant }, note);
+  deploymentHandle(clientOf(options), { name, tenant: options.tenant }, note, true);
 
 const printOutcome = (options: Options, json: object, text: string): void => (options.json ? printJson(json) : print(text));
 
 function payloadOf(text: string | undefined): unknown {
+  const inexact = inexactNumberIn(parseExactJson(text ?? ''));
+  if (inexact !== undefined) throw new GridError('BAD_REQUEST', inexact, INEXACT_NUMBER);
   try {
     return text === undefined ? undefined : JSON.parse(text);
   } catch (error) {
@@ -79,7 +83,9 @@ async function call(operands: readonly string[], options: Options<{ idempotencyK
     else await printStream((more) => deployment.stream(kind, id, message, value, { ...given, ...more }));
   } catch (error) {
     if (!Refusal.is(error) || error instanceof GridError) throw error;
-    printError(new Refusal(error.code, `${error.message} (${error.code})`, error.fix === undefined ? {} : { fix: error.fix }));
+    const { code, path, fix, retryAfterMs } = error;
+    const wait = retryAfterMs === undefined ? '' : `; retry after ${retryAfterMs} ms`;
+    printError(new Refusal(code, `${error.message} (${code}${wait})`, { ...(path && { path }), ...(fix && { fix }) }));
     process.exitCode = EXIT.failed;
   }
 }
@@ -195,11 +201,13 @@ export function deploymentCommands(program: Command): void {
     .option('--all', 'all such messages, in their order')
     .action(retry);
 
-  add('discard <name> <number>', 'delete a message that was set aside').action(async (name: string, given: string, options: Options) => {
-    const number = parseWhole(given, 'number', 1, Number.MAX_SAFE_INTEGER);
-    await handleOf(name, options).discard(number);
-    printOutcome(options, { name, number }, `message ${number} was discarded`);
-  });
+  add('discard <name> <number>', 'delete a message that was set aside, or a tell that is being retried').action(
+    async (name: string, given: string, options: Options) => {
+      const number = parseWhole(given, 'number', 1, Number.MAX_SAFE_INTEGER);
+      await handleOf(name, options).discard(number);
+      printOutcome(options, { name, number }, `message ${number} was discarded`);
+    },
+  );
 
   add('limit <name>', 'with an admin key: change how much a deployment may store')
     .option('--entities <n>', 'the most stored entities, or none (a new deployment has 1000000)')

@@ -33,6 +33,7 @@ export function deploymentRoutes({ call, open }: RouteCalls) {
     // The workers of a deployment keep the default memory limit.
     deploy: (at: DeploymentAddress, version: NewVersion) =>
       call('PUT /api/deployments/:name', { ...named(at), body: { ...version, spec: { ...version.spec, autoMemory: undefined } } }),
+    inheritedOptions: (at: DeploymentAddress) => call('GET /api/deployments/:name/options', named(at)),
     rollback: (at: DeploymentAddress, to: Rollback) => call('POST /api/deployments/:name/rollback', { ...named(at), body: to }),
     deleteDeployment: (at: DeploymentAddress) => call('DELETE /api/deployments/:name', named(at)),
     deploymentLogs: (at: DeploymentAddress, after?: number, entity?: EntityName) =>
@@ -56,11 +57,11 @@ export function deploymentRoutes({ call, open }: RouteCalls) {
     openCall(
       at: DeploymentAddress,
       { kind, id }: EntityName,
-      { message, payload, key, position, timeoutMs }: StreamedCall,
+      { message, encoded, key, position, timeoutMs }: StreamedCall,
       signal: AbortSignal,
     ) {
       const isAscii = /^[!-~]+$/.test(key);
-      const body = { payload, timeoutMs, ...(!isAscii && { key }) };
+      const body = { encoded, timeoutMs, ...(!isAscii && { key }) };
       const headers = {
         accept: 'text/event-stream',
         ...(isAscii && { 'idempotency-key': key }),
@@ -68,6 +69,11 @@ export function deploymentRoutes({ call, open }: RouteCalls) {
       };
       const request = { ...named(at), params: { ...at, kind, id, message }, headers, body, signal };
       return open('POST /api/deployments/:name/:kind/:id/:message', { ...request, failoverMs: 2 * CALL_MARGIN_MS });
+    },
+    /** Responds with server-sent events. `known` is the id of the last one that an earlier request has received. */
+    openWatch(at: DeploymentAddress, { kind, id }: EntityName, format: 'json' | 'encoded', known: string | undefined, signal: AbortSignal) {
+      const request = { params: { ...at, kind, id }, query: { tenant: at.tenant, format }, signal, failoverMs: 2 * CALL_MARGIN_MS };
+      return open('GET /api/deployments/:name/entities/:kind/:id/watch', { ...request, headers: known ? { 'last-event-id': known } : {} });
     },
     callEntity(at: DeploymentAddress, { kind, id }: EntityName, body: Calls & { timeoutMs: number }, signal?: AbortSignal) {
       const failoverMs = body.calls.every(({ key }) => key !== undefined) ? body.timeoutMs + CALL_MARGIN_MS : undefined;

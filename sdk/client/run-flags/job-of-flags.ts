@@ -76,7 +76,7 @@ const FLAG_OF: readonly (readonly [field: string, flag: string])[] = [
   ['run', 'the command'],
 ];
 
-function flagOf(field: string): string | undefined {
+export function flagOf(field: string): string | undefined {
   return FLAG_OF.find(([prefix]) => `${field}.`.replace('[', '.').startsWith(`${prefix}.`))?.[1];
 }
 

@@ -42,7 +42,7 @@ export const OPEN_TO = {
   inference:
     /^\w+ \/(v1\/|api\/(whoami|cli|cli\/files\/:name|sign-out|sign-in\/codes|receipts\/:id|version|tags|ps|show|pull|chat|generate|embed|embeddings)$)/,
   viewer:
-    /^GET \/(metrics$|v1\/models|api\/(whoami|cli|jobs(?!\/:id\/(spec|input)$)|deployments|schedules|erasures|notices$|environments|builders|log|receipts|cluster|coordinators|devices|pools|resources|history|trust|models(\/:name\/(settings|fit))?$|usage|storage|events))|^GET \/api\/(version|tags|ps)$|^POST \/api\/(sign-out|sign-in\/codes|show|pull)$|^(jobs|devices|watch|unwatch|shard|why|devices:unwatch|map|map:unwatch)$/,
+    /^GET \/(metrics$|v1\/models|api\/(whoami|cli|jobs(?!\/:id\/(spec|input)$)|deployments(?!\/:name\/options$)|schedules|erasures|notices$|environments|builders|log|receipts|cluster|coordinators|devices|pools|resources|history|trust|models(\/:name\/(settings|fit))?$|usage|storage|events))|^GET \/api\/(version|tags|ps)$|^POST \/api\/(sign-out|sign-in\/codes|show|pull)$|^(jobs|devices|watch|unwatch|shard|why|devices:unwatch|map|map:unwatch)$/,
   // Its key is for another pool than the rows use.
   autoscaler: /^GET \/api\/(whoami|cli)|^POST \/api\/sign-(out|in\/codes)$/,
   auditor: /^GET \/(metrics$|api\/(whoami|cli|usage|storage|events|devices\/:id\/history$))|^POST \/api\/sign-(out|in\/codes)$/,
@@ -273,6 +273,7 @@ export const ROUTES: Readonly<Record<string, Row>> = {
   'GET /api/deployments': { access: 'namedTenant', query: { tenant: TENANT } },
   'PUT /api/deployments/:name': { ...deployed, body: the.deploymentVersion },
   'GET /api/deployments/:name': { ...deployed, access: 'namedTenant' },
+  'GET /api/deployments/:name/options': deployed,
   'DELETE /api/deployments/:name': deployed,
   'POST /api/deployments/:name/rollback': { ...deployed, body: { version: 1 }, status: 409 },
   'GET /api/deployments/:name/logs': { ...deployed, query: { tenant: TENANT, after: '0' } },
@@ -283,6 +284,7 @@ export const ROUTES: Readonly<Record<string, Row>> = {
   'DELETE /api/deployments/:name/set-aside/:number': { ...deployed, status: 404 },
   'GET /api/deployments/:name/entities': { ...deployed, query: { tenant: TENANT, kind: 'cart', prefix: 'a', afterKind: 'cart', afterId: 'a', limit: '10' } },
   'GET /api/deployments/:name/entities/:kind/:id': { ...deployed, status: 404 },
+  'GET /api/deployments/:name/entities/:kind/:id/watch': { ...deployed, query: { tenant: TENANT, format: 'json' }, status: 409 },
   'DELETE /api/deployments/:name/entities/:kind/:id': deployed,
   'POST /api/deployments/:name/:kind/:id': { ...deployed, access: 'namedTenant', body: { calls: [{ message: 'add', payload: 1, key: 'k' }], timeoutMs: 1 }, status: 409 },
   'POST /api/deployments/:name/:kind/:id/:message': { ...deployed, access: 'namedTenant', body: { payload: 1, timeoutMs: 1 }, status: 409 },

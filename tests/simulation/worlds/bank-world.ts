@@ -12,6 +12,7 @@ import { TurnRunner } from '#sdk/deployments/turn-runner.ts';
 import { currentVersion } from '#store/deployments.ts';
 import { partitionOf } from '#store/rules/partition.ts';
 import { account, type AccountState, auditAccounts, OPENING_BALANCE, type Transfer } from '#tests/support/bank.ts';
+import { auditOrders, orderActors, type OrderState } from '#tests/support/orders.ts';
 import { createTrace } from '#tests/support/simulation-trace.ts';
 import type { VirtualProcess } from '#tests/support/virtual-process.ts';
 
@@ -24,6 +25,7 @@ const ID = deploymentId(BANK);
 const BY = { tenant: 'default', name: 'client', role: 'submitter' } as const;
 const ACCOUNTS = ['a', 'b', 'c'];
 const OPERATIONS = 7;
+const ORDERS = ['x', 'y'];
 const WAIT_MS = 1_500;
 const TIMEOUT_MS = 240_000;
 /** A timer that is due later than this was moved by a jump of a wall clock. */
@@ -31,13 +33,13 @@ const LONGEST_TIMER_MS = 3_000;
 
 interface Operation extends Transfer {
   readonly from: string;
-  readonly message: 'transfer' | 'transferAndFail' | 'transferLater' | 'countAt';
+  readonly message: 'transfer' | 'transferAndFail' | 'transferLater' | 'countAt' | 'place';
   /** Its outcome as JSON, and the database's number of commits when the client got it. */
   acknowledged?: { readonly outcome: string; readonly commits: number } | undefined;
   isUnderWay: boolean;
 }
 
-/** Deployed bank accounts transfer money under all faults of the scenario `grid`, while workers are ended and versions change. */
+/** Deployed bank accounts transfer money, and orders retry their turns, under all faults of the scenario `grid`, while workers are ended and versions change. */
 export const bankWorld: World = (seed, options) => playBank(seed, options);
 
 export async function playBank(seed: number, { keep = 0 }: WorldOptions = {}, plan?: FaultPlan): Promise<Outcome> {
@@ -67,6 +69,13 @@ class Bank implements Workload {
   readonly #violations: Violations;
   readonly #workers = new WeakMap<VirtualProcess, Map<string, TurnRunner>>();
   readonly #operations: Operation[] = [];
+  readonly #orderActors = orderActors({
+    isStored: (order) =>
+      (this.#stored?.calls.values() ?? [].values()).some(
+        ({ outcome }) => outcome.type === 'reply' && outcome.value.startsWith(`"quote of ${order}`),
+      ),
+    violated: (text) => this.#violations.add(text),
+  });
   #grid!: Grid;
 
   constructor(seed: number, violations: Violations) {
@@ -87,7 +96,12 @@ class Bank implements Workload {
   }
 
   get #states(): AccountState[] {
-    return Array.from(this.#stored?.entities.values() ?? []).flatMap(({ state }) => (state ? [deserialize(state) as AccountState] : []));
+    return ACCOUNTS.flatMap((id) => (this.#stateOf('account', id) as AccountState | undefined) ?? []);
+  }
+
+  #stateOf(kind: string, id: string): unknown {
+    const { state } = this.#stored?.entities.get(`${kind}\0${id}`) ?? {};
+    return state ? deserialize(state) : undefined;
   }
 
   get isAtEnd(): boolean {
@@ -112,6 +126,11 @@ class Bank implements Workload {
       if (n === 0 || chance() < 0.5) at = chance() * faultsMs;
       grid.host.scheduler.after(at, () => void this.#send(operation));
     }
+    for (const from of ORDERS) {
+      const operation: Operation = { operation: `order ${from}`, message: 'place', from, to: '', amount: 0, ms: 0, isUnderWay: false };
+      this.#operations.push(operation);
+      grid.host.scheduler.after(chance() * faultsMs, () => void this.#send(operation));
+    }
   }
 
   /** As on an agent, a worker serves one batch at a time, and other work may end it between two. */
@@ -122,7 +141,10 @@ class Bank implements Workload {
     const warm = healed || host.random() > 0.05 ? workers.get(job) : undefined;
     const worker =
       warm ??
-      new TurnRunner({ account }, process.host, { as: (_, run) => run(), log: (text) => this.#grid.trace.note(text.split('\n')[0] ?? '') });
+      new TurnRunner({ account, ...this.#orderActors }, process.host, {
+        as: (_, run) => run(),
+        log: (text) => this.#grid.trace.note(text.split('\n')[0] ?? ''),
+      });
     workers.delete(job);
     const report = await worker.run(JSON.parse(Buffer.from(input[0]?.bytes ?? []).toString()) as Batch);
     workers.set(job, worker);
@@ -156,7 +178,11 @@ class Bank implements Workload {
     if (this.#violations.any) return;
     const open = this.#operations.filter(({ acknowledged }) => acknowledged === undefined).map(({ operation }) => operation);
     if (!this.isAtEnd) return this.#violations.add(`${this.#stored?.messages.size} messages are left, and unanswered are: ${open.join()}`);
-    const done = this.#operations.filter(({ acknowledged }) => acknowledged?.outcome.includes('"error"') === false);
+    const done = this.#operations.filter(
+      ({ acknowledged, message }) => message !== 'place' && acknowledged?.outcome.includes('"error"') === false,
+    );
+    const orders = new Map(ORDERS.map((id) => [id, this.#stateOf('order', id) as OrderState | undefined]));
+    for (const problem of auditOrders(orders, (this.#stateOf('ledger', 'main') ?? []) as string[])) this.#violations.add(problem);
     for (const problem of auditAccounts(this.#states, done.map(({ operation }) => operation))) this.#violations.add(problem); // prettier-ignore
   }
 
@@ -174,7 +200,7 @@ class Bank implements Workload {
     while (!this.#grid.over) {
       const { versions = [] } = this.#stored?.row ?? {};
       const isStored = versions?.some((one) => one.id === id) === true;
-      if (!isStored) await this.#request((service) => service.deploy(BANK, { id, spec }, BY));
+      if (!isStored) await this.#request((service) => service.deploy(BANK, { id, spec, retryForSeconds: 86_400 }, BY));
       else if (!currentVersion({ versions }) && versions?.[0]?.state === 'failed')
         this.#violations.add(`no version has loaded: ${versions[0].reason}`);
       await pause(this.#grid.host, isStored ? 1_000 : 300);
@@ -191,7 +217,11 @@ class Bank implements Workload {
       const sentAt = grid.host.clock.now();
       const call = { message, key, payload: { operation: key, to, amount, ms } };
       const [outcome] =
-        (await this.#request((service) => service.call(BANK, { kind: 'account', id: from }, [call], WAIT_MS)))?.outcomes ?? [];
+        (
+          await this.#request((service) =>
+            service.call(BANK, { kind: message === 'place' ? 'order' : 'account', id: from }, [call], WAIT_MS),
+          )
+        )?.outcomes ?? [];
       // A response that was under way during a failover may tell of a lost commit.
       if (outcome === undefined || grid.failedOverAt >= sentAt) {
         await pause(grid.host, 300);

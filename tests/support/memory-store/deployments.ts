@@ -1,6 +1,6 @@
-import type { CallRow, DeploymentMethods, Ownership } from '#store/deployments.ts';
+import type { DeploymentMethods, Ownership } from '#store/deployments.ts';
 import { lostOwnership } from '#store/lost-ownership.ts';
-import { commitTo, deploymentReads, listed, type MemoryDeployment, newDeployment } from '#store/rules/memory-deployments.ts';
+import { commitTo, deploymentReads, listed, type MemoryDeployment, newDeployment, oldCalls } from '#store/rules/memory-deployments.ts';
 import { partitionOf } from '#store/rules/partition.ts';
 import { FINAL } from './jobs.ts';
 import { holdEpochs, type MemoryJob, type Tables } from './tables.ts';
@@ -55,14 +55,18 @@ export function deploymentMethods(connection: Connection, tables: Tables): Deplo
       connection.read('findCalls', () => {
         const { calls } = owned(owner);
         const valid = new Set([...tables.apiKeys.values()].flatMap(({ id, revokedAt }) => (revokedAt === null ? id : [])));
-        return { calls: [...new Set(keys)].flatMap((key) => calls.get(key) ?? []), revoked: apiKeys.filter((id) => !valid.has(id)) };
+        const found = [...new Set(keys)].flatMap((key) => calls.get(key) ?? []);
+        return {
+          calls: found.map(({ key, digest, outcome, at }) => ({ key, digest, outcome, at })),
+          revoked: apiKeys.filter((id) => !valid.has(id)),
+        };
       }),
     pruneCalls: (id, before, limit) =>
       connection.transaction('pruneCalls', async (tx) => {
         await tx.statement();
-        const calls = deployments.get(id)?.calls ?? new Map<string, CallRow>();
-        const old = [...calls.values()].filter(({ at }) => at < before).slice(0, limit);
-        for (const { key } of old) tx.remove(calls, key);
+        const rows = deployments.get(id) ?? NO_ROWS;
+        const old = oldCalls(rows, before).slice(0, limit);
+        for (const { key } of old) tx.remove(rows.calls, key);
         return old.length;
       }),
 

@@ -48,8 +48,8 @@ describe('the exports of the package', () => {
         'DeviceHistoryRow DeviceSummary EntityCallOptions EntityDetail EntityStream EntityStreamOptions EntitySummary EnvironmentLock EnvironmentSummary ErasureDetail ' +
         'ErasureSummary ErrorCode ExecRequest ExecSession FinishedShard GridError Job JobDefinition JobDescription JobSummary LogChunk MapOptions ModelReport ' +
         'ModelSettings NewShard NoticeSummary NoticeTarget OpenJob OpenJobDefinition PolicyChange PoolSummary PortMapping Prices PublishOptions PublishedPorts Receipt ReceiptVerdict RemoteRef ' +
-        'RetryOptions RunOptions ScheduleChange ScheduleDetail ScheduleOptions ScheduleRun ScheduleSummary ServerDefinition SetAsideMessage ShardResult TenantStorage TenantSummary TranscribeOptions Transcript TranscriptFormat ' +
-        'TranscriptSegment TranscriptWord TranscriptionProgress UsageFigures UsageOptions UsageTotals UsageTotalsRow Workers ' +
+        'RetryOptions RunOptions ScheduleChange ScheduleDetail ScheduleOptions ScheduleRun ScheduleSummary ServerDefinition SetAsideMessage ShardResult StateWatch TenantStorage TenantSummary TranscribeOptions Transcript TranscriptFormat ' +
+        'TranscriptSegment TranscriptWord TranscriptionProgress UsageFigures UsageOptions UsageTotals UsageTotalsRow WatchOptions Workers ' +
         'WorkersOptions connect formatTranscript verifyReceipt',
     );
   });

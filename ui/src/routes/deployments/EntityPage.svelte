@@ -2,7 +2,7 @@
   import { useMay, useNow, useRouter, useSession } from '../../app/context.ts';
   import { deploymentHref, deviceHref } from '../../app/links.ts';
   import { usePolled } from '../../app/polled.svelte.ts';
-  import { GridProblem } from '../../live/problem.ts';
+  import { asProblem, GridProblem, UNREACHABLE } from '../../live/problem.ts';
   import Button from '../../parts/Button.svelte';
   import Confirm from '../../parts/Confirm.svelte';
   import { bytes, clock, count, counted, DASH, duration } from '../../parts/format.ts';
@@ -15,6 +15,7 @@
   import DeploymentLog from './DeploymentLog.svelte';
   import SetAsideTable from './SetAsideTable.svelte';
   import TextBlock from './TextBlock.svelte';
+  import { useWatchedState } from './watched-state.svelte.ts';
 
   const { deployment: name, kind, entity: id }: { deployment: string; kind: string; entity: string } = $props();
   const MAX_INDENTED_LENGTH = 20_000;
@@ -25,6 +26,7 @@
   const address = useDeployment(() => name);
   const at = $derived(address.current);
   const polled = usePolled(http.entity, () => [at, { kind, id }], 2_000);
+  const watched = useWatchedState(() => [at, { kind, id }]);
   let confirm: Confirm;
   let sendDialog: Confirm;
   const draft = $state({ message: '', payload: '' });
@@ -42,7 +44,7 @@
     reply = null;
     const call = { message: draft.message.trim(), payload: payload() };
     const [outcome] = (await http.callEntity(at, { kind, id }, { calls: [call], timeoutMs: 30_000 })).outcomes;
-    if (outcome?.error) throw new GridProblem(outcome.error);
+    if (outcome?.error) throw new GridProblem(asProblem(outcome.error, UNREACHABLE));
     reply = outcome ? JSON.stringify(outcome.reply ?? null, null, 2) : 'There is no reply yet. The message stays in the mailbox.';
   }
 
@@ -68,7 +70,8 @@
   {#if polled.problem || polled.value === null}
     <ReadState {polled} what="entity" verb="is" rows={6} />
   {:else}
-    {const { turns, activeAt, device, deviceName, crashes, lastCrash, state, stateBytes, queued, mailbox, timers, setAside } = $derived(polled.value)}
+    {const { turns, activeAt, device, deviceName, crashes, lastCrash, state: preview, stateBytes, queued, mailbox, timers, setAside } = $derived(polled.value)}
+    {const state = $derived(watched.json === undefined ? preview : watched.json)}
     <dl class="properties">
       <dt>Device</dt>
       <dd>{#if device === null}{DASH}{:else}<a href={deviceHref(device)}>{deviceName ?? device}</a>{/if}</dd>
@@ -80,7 +83,7 @@
       <dd>{count(crashes)}</dd>
     </dl>
     <SetAsideTable {at} messages={setAside} onchange={() => polled.refresh()} />
-    <Section title="State" hint={bytes(stateBytes)}>
+    <Section title="State" hint={watched.json === undefined ? bytes(stateBytes) : `${bytes(stateBytes)}, live`}>
       {#if state === null}<p class="quiet">It has saved nothing.</p>{:else}<TextBlock text={indented(state)} />{/if}
     </Section>
     <Section title="Mailbox" hint={counted(queued, 'message')}>

@@ -1,4 +1,3 @@
-import { createParser } from 'eventsource-parser';
 import { z } from 'zod';
 
 import { parseJson } from '#contract/json-value.ts';
@@ -6,6 +5,7 @@ import { FALLBACK_HEADER } from '#contract/inference/model-settings.ts';
 
 import type { GridHttp } from '../../live/grid-http.ts';
 import { asProblem, GridProblem, unsupportedFormat } from '../../live/problem.ts';
+import { eventsOf } from '../../live/server-events.ts';
 import type { ApiRequest, Reply } from './conversation.ts';
 
 /** An event of a chat completion or a text completion. */
@@ -50,7 +50,7 @@ export async function streamCompletion({ path, body }: ApiRequest, { http, now, 
   let reply: Reply = { ...emptyReply(response.headers.get(FALLBACK_HEADER) ?? String(body['model'])), device, completion };
   let lastMs = 0;
   let isCut = false;
-  for await (const data of eventsOf(response, signal)) {
+  for await (const { data } of eventsOf(response, signal)) {
     if (data === '[DONE]') {
       const { tokens, firstTokenMs } = reply;
       const spanMs = lastMs - (firstTokenMs ?? lastMs);
@@ -81,19 +81,4 @@ function chunkOf(data: string): z.infer<typeof Chunk> {
   const chunk = Chunk.safeParse(event);
   if (chunk.success) return chunk.data;
   throw new GridProblem(asProblem(event, unsupportedFormat('The reply arrived')));
-}
-
-/** Uses a reader, because Safari cannot iterate over a stream. */
-async function* eventsOf(response: Response, signal: AbortSignal): AsyncGenerator<string> {
-  const events: string[] = [];
-  const parser = createParser({ onEvent: ({ data }) => void events.push(data) });
-  const reader = response.body?.getReader();
-  const decoder = new TextDecoder();
-  for (;;) {
-    const part = await reader?.read().catch(() => undefined);
-    signal.throwIfAborted();
-    if (part === undefined || part.done) return;
-    parser.feed(decoder.decode(part.value, { stream: true }));
-    yield* events.splice(0);
-  }
 }
