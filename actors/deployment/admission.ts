@@ -119,12 +119,13 @@ export class CallAdmission {
     const { from, to, message, payload } = arrival;
     if (!from?.run) return false;
     if (from.entity.queue[0]?.run !== from.run) return true;
-    const now = this.#parts.context.clock.now();
-    const { heldUntil = now + REPEAT_WAIT_MS } = arrival;
+    // Only a later report shows that the run has not repeated an ask. Its worker may be waiting for a slot.
+    const { reportedAt } = from.run;
+    const { heldUntil = reportedAt + REPEAT_WAIT_MS } = arrival;
     const unrepeated = unrepeatedAsk(from.run, digest);
     // An ask must not overtake one that waits.
     if (unrepeated === undefined && held.get(from.run)?.has(nameOf(to)) !== true) return false;
-    if (unrepeated !== undefined && now >= heldUntil) arrival.answer(changedAsk(nameOf(to), message, payload, unrepeated));
+    if (unrepeated !== undefined && reportedAt >= heldUntil) arrival.answer(changedAsk(nameOf(to), message, payload, unrepeated));
     else {
       held.set(from.run, (held.get(from.run) ?? new Set<string>()).add(nameOf(to)));
       this.#arrivals.push({ ...arrival, heldUntil });

@@ -18,6 +18,8 @@ const SHOWN_LENGTH = 500;
 export interface TurnRun {
   /** The stored keys of its asks so far. */
   readonly asked: Set<string>;
+  /** When its last report arrived. Monotonic, ms. */
+  reportedAt: number;
   /** The asks that were stored or admitted before its first one. */
   earlier?: readonly RecordedAsk[];
 }
@@ -40,6 +42,6 @@ export function changedAsk(target: string, message: string, payload: string, { s
     type: 'refusal',
     code: 'ASK_CHANGED',
     message: `the retried turn asks ${target} '${message}' with ${shown(payload)}, but an earlier try sent ${summary}; the new ask was not delivered`,
-    fix: 'compute the values that differ between tries, such as times, random ids and quotes, in `entity.once`',
+    fix: 'compute what an ask depends on in `entity.once` if it differs between tries or is slow, such as times, random ids and quotes',
   };
 }

@@ -150,7 +150,8 @@ export class Turns {
     const [message] = entity.queue;
     if (open === undefined || message === undefined) return mailboxes.release(entity);
     streams.add(message.turnId, open.parts);
-    message.run ??= { asked: new Set() };
+    message.run ??= { asked: new Set(), reportedAt: 0 };
+    message.run.reportedAt = context.clock.now();
     for (const key of open.reused ?? []) message.run.asked.add(askKeyOf(args.id, message, key));
     for (const step of open.steps ?? []) this.#steps.request(message, step);
     for (const request of open.requests) this.#request(entity, message, request);

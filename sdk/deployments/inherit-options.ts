@@ -8,10 +8,20 @@ import type { DeployOptions } from './deployments.ts';
 
 type Options = Readonly<Record<string, unknown>>;
 
-const INHERITED =
-  'environment inputs env secrets network mounts limits resources constraints priority maxParallel copies watch worker retryForSeconds'.split(
-    ' ',
-  );
+/** With these, a colleague could make this client upload its files, or run code with its key, as through `NODE_OPTIONS`. */
+const ONLY_OWN = ['environment', 'inputs', 'env', 'secrets', 'network', 'mounts'];
+const INHERITED = [
+  ...ONLY_OWN,
+  'limits',
+  'resources',
+  'constraints',
+  'priority',
+  'maxParallel',
+  'copies',
+  'watch',
+  'worker',
+  'retryForSeconds',
+];
 
 const isObject = (value: unknown): value is Options => typeof value === 'object' && value !== null && !Array.isArray(value);
 const valueOf = (options: Options, key: string): unknown => (Object.hasOwn(options, key) ? options[key] : undefined);
@@ -56,11 +66,11 @@ export async function inherit(
         .inheritedOptions(at)
         .catch((error: unknown) => (error instanceof GridError && error.code === 'NOT_FOUND' ? null : Promise.reject(error)));
   const unset = unsetOf(inheritableOf(earlier?.options ?? {}), { ...given });
-  // These can name local files, which a colleague must not be able to make this client upload.
-  const path = ['inputs', 'environment'].find((key) => Boolean(unset[key]));
-  if (earlier?.isOwn === false && path !== undefined) {
-    throw new GridError('BAD_SPEC', `someone else deployed version ${earlier.version} with ${path} ${JSON.stringify(unset[path])}`, {
-      fix: 'it may name your files, so it is not inherited: repeat it, or drop all earlier options with --reset (in the SDK, `reset`)',
+  const foreign = ONLY_OWN.filter((key) => unset[key] !== undefined && !['false', '{}', '[]'].includes(JSON.stringify(unset[key])));
+  if (earlier?.isOwn === false && foreign.length > 0) {
+    const named = foreign.map((key) => `${key} ${JSON.stringify(key === 'env' ? Object.keys(unset[key] ?? {}) : unset[key])}`);
+    throw new GridError('BAD_SPEC', `someone else deployed version ${earlier.version} with ${named.join(', ')}`, {
+      fix: 'these would use your files or rights: repeat them, or drop all earlier options with --reset (in the SDK, `reset`)',
     });
   }
   if (earlier !== null && Object.keys(unset).length > 0) given.onInherited?.(unset, earlier.version);

@@ -22,8 +22,9 @@ export class SavedState {
 
   saved(bytes: Uint8Array | null, value: unknown): void {
     this.#bytes = bytes;
+    if (Object.is(this.#copy?.value, value)) return;
+    this.#copy = null;
     this.#mayHaveChanged = false;
-    if (this.#copy?.value !== value) this.#copy = null;
   }
 
   /** Drops the changes that were not saved, as a restart would. */

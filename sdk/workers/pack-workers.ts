@@ -11,7 +11,7 @@ import { sha256Hex } from '#runtime/identity/digest.ts';
 import { packDefinition, type PackedJob } from '../client/pack-job.ts';
 import { bytesObject, type PackedObject } from '../client/pack/packed-object.ts';
 import { moduleFiles, pinnedPackage } from './module-files.ts';
-import { encode } from './values.ts';
+import { encodeWhole } from './values.ts';
 import type { WorkersOptions } from './workers.ts';
 
 /**
@@ -104,7 +104,7 @@ function environmentOf(given: WorkersOptions<string>['environment'], packages: R
 /** @throws GridError BAD_REQUEST if the value cannot be cloned */
 export function encodeArgument(value: unknown, field: string): Uint8Array {
   try {
-    return encode(value);
+    return encodeWhole(value);
   } catch (cause) {
     const fix = 'pass data that structuredClone accepts, and keep functions in the module';
     throw new GridError('BAD_REQUEST', messageOf(cause), { path: field, fix, cause });

@@ -1,3 +1,4 @@
+import { types } from 'node:util';
 import { DefaultDeserializer, serialize } from 'node:v8';
 
 /**
@@ -27,6 +28,29 @@ export type Thrown =
 
 /** @throws for a value that cannot be cloned, such as a function */
 export const encode: (value: unknown) => Uint8Array = serialize;
+
+/** Describes the first instance in this value that a clone would turn into `{}`, such as a `URL`. The text starts with its path. */
+function emptiedIn(value: unknown, seen: Set<object>): string | undefined {
+  if (typeof value !== 'object' || value === null || ArrayBuffer.isView(value) || seen.has(value)) return undefined;
+  seen.add(value);
+  const isCollection = types.isMap(value) || types.isSet(value);
+  const parts: unknown[] = isCollection ? [...value] : Object.values(value);
+  for (const [n, part] of parts.entries()) {
+    const found = emptiedIn(part, seen);
+    if (found !== undefined) return isCollection || Array.isArray(value) ? `[${n}]${found}` : `.${Object.keys(value)[n]}${found}`;
+  }
+  if (parts.length > 0 || Object.getPrototypeOf(Object.getPrototypeOf(value) ?? Object.prototype) === null) return undefined;
+  const isKept = [Array.isArray, types.isDate, types.isRegExp, types.isAnyArrayBuffer, types.isNativeError, types.isBoxedPrimitive];
+  return isCollection || isKept.some((test) => test(value)) ? undefined : ` is an instance of ${value.constructor?.name}`;
+}
+
+/** Encodes a user's argument or result. @throws like `encode`, and for an instance that would arrive empty */
+export function encodeWhole(value: unknown): Uint8Array {
+  const bytes = encode(value);
+  const emptied = emptiedIn(value, new Set());
+  if (emptied !== undefined) throw new TypeError(`value${emptied}, which would arrive as {}: send a plain form, such as url.href`);
+  return bytes;
+}
 
 const nodeReader = DefaultDeserializer.prototype as DefaultDeserializer & { _readHostObject(): ArrayBufferView };
 const typedArray = Object.getPrototypeOf(Uint8Array.prototype) as Uint8Array;

@@ -2,7 +2,7 @@ import { readFileSync } from 'node:fs';
 import { pathToFileURL } from 'node:url';
 
 import { fetchThroughProxy } from './proxy-fetch.ts';
-import { type Batch, type BatchReply, decode, describeThrown, encode } from './values.ts';
+import { type Batch, type BatchReply, decode, describeThrown, encode, encodeWhole } from './values.ts';
 import { failToStart, flushOutput, nextInput, send } from './worker-channel.ts';
 
 /**
@@ -35,7 +35,7 @@ function functionOf(name: string): UserFunction {
 async function call(name: string, argument: Uint8Array): Promise<BatchReply['outcomes'][number]> {
   const since = performance.now();
   try {
-    return [true, encode(await functionOf(name)(decode(argument), context)), performance.now() - since];
+    return [true, encodeWhole(await functionOf(name)(decode(argument), context)), performance.now() - since];
   } catch (error) {
     return [false, encode(describeThrown(error)), performance.now() - since];
   }

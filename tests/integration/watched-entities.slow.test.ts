@@ -170,7 +170,7 @@ it('a stray error crashes only the entity that caused it', async () => {
   await expect.poll(logOf).toContain('[order/tracker] crashed between turns: Error: the ping failed');
 });
 
-it('a deploy inherits and prints the earlier flags until --reset, but not a colleague’s paths', async () => {
+it('a deploy inherits and prints the earlier flags until --reset, but not a colleague’s paths and variables', async () => {
   const deploy = (...flags: string[]) => grid.corpgrid('deploy', path.join(cwd, 'shop.mjs'), '--name', 'flags', ...flags);
   const variables = () => client.deployments.get('flags').call('order', 'a', 'variables');
   await deploy('--no-environment', '--env', 'A=hidden', '--env', 'B=1', '--memory', '256M', '--retry-for', '10m');
@@ -188,9 +188,12 @@ it('a deploy inherits and prints the earlier flags until --reset, but not a coll
     cwd,
     environment: false,
     inputs: ['prices.txt'],
+    env: { A: 'hidden' },
     limits: { memoryMiB: 256 },
   });
-  await expect(client.deploy({ module: 'shop.mjs', name: 'theirs', cwd })).rejects.toThrow('someone else deployed version 1 with inputs');
+  const redeploy = (more = {}) => client.deploy({ module: 'shop.mjs', name: 'theirs', cwd, ...more });
+  await expect(redeploy()).rejects.toThrow('someone else deployed version 1 with inputs ["prices.txt"], env ["A"]');
+  await redeploy({ inputs: [], env: { A: 'own' } });
   await theirs.delete();
 });
 

@@ -60,7 +60,7 @@ it('gives each ask of a retried turn its own reply, in whatever order they come'
 
 it.each([
   [1_000, ['desk', 'lamp'], ['lamp', 'desk']],
-  [3_000, ['ASK_CHANGED', 'lamp'], ['lamp']],
+  [5_000, ['ASK_CHANGED', 'lamp'], ['lamp']],
 ])('lets a new ask wait for an earlier one that is repeated %i ms later', async (ms, replies, delivered) => {
   const { grid, order, saved, debited } = await orders(async ({ number, debit, pause }) => {
     if (number === 1) return debit('lamp').then(() => fail());
@@ -69,6 +69,16 @@ it.each([
   await order.run();
   await grid.advance(10_000);
   expect([await saved(), await debited()]).toEqual([replies, delivered]);
+});
+
+it('delivers a new ask if the slow work before an earlier one is a step', async () => {
+  const { grid, order, saved } = await orders(async ({ entity, number, debit, pause }) => {
+    const lamp = entity.once('look-up', () => pause(5_000)).then(() => debit('lamp'));
+    return number === 1 ? lamp.then(() => fail()) : Promise.all([debit('desk'), lamp]);
+  });
+  await order.run();
+  await grid.advance(10_000);
+  expect(await saved()).toEqual(['desk', 'lamp']);
 });
 
 it('refuses a changed payload with both payloads, also after a restart', async () => {

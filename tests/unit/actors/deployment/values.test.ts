@@ -14,6 +14,7 @@ const Cart = protocol('cart', {
   putUrl: ask(),
   read: ask<void, unknown>(),
   count: ask<void, number>(),
+  scribbleAfterSave: ask(),
   scribble: ask(),
   divide: ask<number, number>(),
   refuse: ask(),
@@ -37,6 +38,11 @@ const actor = defineActor({
     read: () => entity.state,
     count: () => entity.save(Number(entity.state ?? 0) + 1).then(() => Number(entity.state)),
     scribble: () => void (entity.state as number[]).push(9),
+    async scribbleAfterSave() {
+      const list = entity.state as number[];
+      await entity.save(list);
+      list.push(9);
+    },
     divide: (n) => entity.save(0 / n).then(() => 0 / n),
     refuse() {
       const cause = Object.assign(new Error('the quota'), { url: new URL('https://example.com') });
@@ -129,6 +135,8 @@ it.each(['deployed', 'local'])('a %s entity reads its last saved state, and chec
   expect([await cart.count(), await cart.count(), await cart.count()]).toEqual([1, 2, 3]);
   await cart.put([1]);
   await cart.scribble();
+  expect(await cart.read()).toEqual([1]);
+  await cart.scribbleAfterSave();
   expect(await cart.read()).toEqual([1]);
   await expect(cart.pay({ amount: 0, note: '' })).rejects.toMatchObject({ code: 'BAD_REQUEST', path: 'payload.amount' });
   await system.shutdown();
