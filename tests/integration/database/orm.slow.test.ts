@@ -217,7 +217,7 @@ it('a database with newer migrations is refused and left unchanged', async () =>
   const refusal = {
     code: 'CONFLICT',
     message: expect.stringMatching(/newer CorpGrid: migration second/),
-    fix: expect.stringContaining('export'),
+    fix: expect.stringContaining('before-upgrade'),
   };
   await expect(migrate(older)).rejects.toMatchObject(refusal);
   expect(await migrate(await orm(url))).toEqual([]);
