@@ -309,8 +309,11 @@ export class ModelCatalog {
   }
 
   #close(name: string): void {
-    this.#pools.get(name)?.ref.close({ successor: null });
+    const entry = this.#pools.get(name);
+    entry?.ref.close({ successor: null });
     this.#pools.delete(name);
+    // Another upstream's model of this name takes it, and stays refused until an admin has confirmed that.
+    if (entry?.model.size === UPSTREAM_SIZE && entry.server === undefined) this.#offerAgain(name);
   }
 
   #forwardOffer(offer: Offer): void {
@@ -383,10 +386,11 @@ export class ModelCatalog {
     return [...this.#offers.values()].flatMap(({ device, models }) => (permits(limits, this.#serving.get(device) ?? {}) ? models : []));
   }
 
-  #fixedNameOf({ model: { name, sha256, size }, server }: Entry): string | undefined {
-    if (size !== UPSTREAM_SIZE || server !== undefined) return undefined;
+  #fixedNameOf({ model: { name, sha256, size }, server, stored }: Entry): string | undefined {
+    if ((server ?? stored) !== null) return undefined;
     const isNamesake = (offered: OfferedModel): boolean => offered.name === name && offered.sha256 !== sha256 && !offered.replica;
-    const isFirst = (this.#firstUpstreams.get(name) ?? sha256) === sha256;
+    // A new file under a known name is an ordinary update, but a new id of an upstream may be another publisher's model.
+    const isFirst = size !== UPSTREAM_SIZE || (this.#firstUpstreams.get(name) ?? sha256) === sha256;
     return isFirst && !this.#permittedOffers(name).some(isNamesake) ? undefined : hashedName(name, sha256);
   }
 

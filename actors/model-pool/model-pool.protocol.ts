@@ -368,7 +368,7 @@ export interface FoundModel extends ServerAbilities<boolean> {
   readonly variants?: ServerVariants | undefined;
   /** Changes with the files that upstreams report for the model. */
   readonly weights?: string | undefined;
-  /** Set if the name is, or first was, also that of another upstream model. Requests must then use this name with a hash. */
+  /** Set if devices offer another model under this name, or if it first meant another upstream model. Requests must use this one. */
   readonly fixedName?: string | undefined;
   /** The grid starts the model's server. */
   readonly isServer?: boolean;

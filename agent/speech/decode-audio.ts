@@ -58,12 +58,15 @@ function undecodable(file: string, said: string): BadRecording {
 
 /** The audio tracks, first those that are marked as the default. @throws BadRecording */
 export function tracksOf(file: string): Track[] {
-  const wanted = ['-select_streams', 'a', '-show_entries', 'stream=channels:stream_disposition=default', '-of', 'json'];
+  const wanted = ['-select_streams', 'a', '-show_entries', 'stream=channels,codec_tag_string:stream_disposition=default', '-of', 'json'];
   const { status, stdout, stderr } = run('ffprobe', file, wanted);
   if (status !== 0) throw undecodable(file, stderr);
-  const { streams } = JSON.parse(stdout) as { streams: { channels?: number; disposition: { default: number } }[] };
+  const { streams } = JSON.parse(stdout) as {
+    streams: { channels?: number; codec_tag_string?: string; disposition: { default: number } }[];
+  };
   const tracks = streams.map(({ channels = 1, disposition }, index) => ({ index, channels, rank: -disposition.default }));
-  return tracks.sort((a, b) => a.rank - b.rank);
+  // An iPhone repeats a video's stereo track as spatial audio, which ffmpeg cannot decode.
+  return tracks.filter(({ index }) => index === 0 || streams[index]?.codec_tag_string !== 'apac').sort((a, b) => a.rank - b.rank);
 }
 
 /**

@@ -55,13 +55,21 @@ export function noteFor(what: string): string {
 }
 
 /**
- * The index of the message whose attachments the user can still correct, or -1. It is the user's last, unless it has been answered, or follows
- * a tool's result: agents put the attachments of a result there. System messages and the beginning of the reply may follow it.
+ * The messages whose attachments the user can still correct: the user's last, unless it has been answered, and those directly before it that
+ * have no text of their own. One that follows a tool's result is not among them, because agents put the attachments of a result there.
+ * System messages and the beginning of the reply may follow them.
  */
-export function newestUserMessage(messages: readonly { readonly role: string; readonly toolCalls?: unknown }[]): number {
+export function newestUserMessages<Message extends { readonly role: string; readonly toolCalls?: unknown }>(
+  messages: readonly Message[],
+  hasText: (message: Message) => boolean,
+): Set<Message> {
   const isPrefill = (at: number): boolean => at === messages.length - 1 && messages[at]?.role === 'assistant' && !messages[at].toolCalls;
-  const last = messages.findLastIndex(({ role }, at) => role !== 'system' && !isPrefill(at));
-  return messages[last]?.role === 'user' && messages[last - 1]?.role !== 'tool' ? last : -1;
+  const end = messages.findLastIndex(({ role }, at) => role !== 'system' && !isPrefill(at)) + 1;
+  const isEarlier = (message: Message, at: number): boolean =>
+    message.role !== 'user' || messages[at - 1]?.role === 'tool' || (at < end - 1 && hasText(message));
+  return new Set(messages.slice(messages.slice(0, end).findLastIndex(isEarlier) + 1, end));
 }
+
+export const hasContent = ({ content }: { readonly content: string }): boolean => /\S/.test(content);
 
 export const IMAGES_FIX = 'choose a model that reads images, or leave the image out';

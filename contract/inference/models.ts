@@ -220,7 +220,7 @@ export interface ModelReport {
   readonly isContextAssumed?: true | undefined;
   /** The upstreams that offer this name have different files or contexts. */
   readonly differentServers?: { readonly weights: boolean; readonly contextSizes: readonly number[] } | undefined;
-  /** The name first meant an upstream's model with another id. This name always means the present model. */
+  /** Set if the model's name is ambiguous, so that requests for it are refused. This name always means the present model. */
   readonly fixedName?: string | undefined;
   /** For the model of a server or an upstream, if the agent has observed it or an admin has set it. */
   readonly kind?: ModelKind | undefined;

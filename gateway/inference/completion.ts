@@ -27,7 +27,7 @@ import {
 } from './intake.ts';
 import { type KeptStreams, MAX_CHOICES } from './kept-streams.ts';
 import { type Reply, type ReplySink, startReply } from './reply.ts';
-import { defaultsFor, withDefaults, givenFieldsOf } from './sampling-defaults.ts';
+import { defaultsFor, givenFieldsOf, withDefaults, withPenaltyWindow } from './sampling-defaults.ts';
 import { startScoredReply } from './scored-reply.ts';
 import { serverDifferences } from './server-differences.ts';
 import { coalescing } from './slow-reader.ts';
@@ -94,7 +94,7 @@ async function parseForModel<Parsed extends WholeCompletion>(context: InferenceC
       kind: found?.kind,
       images: found?.images,
     };
-    return { completion: dialect.parse(resolved, given), known: found, defaults: sampling, givenFields, call, isFallback };
+    return { completion: dialect.parse(resolved, given), known: found, fields, defaults: sampling, givenFields, call, isFallback };
   }
   const own = parse(asked, named === undefined ? null : await findModel(context, asked.by, named.model));
   const fallback = own.known && (await fallbackFor(context, asked, own.known, own.completion));
@@ -107,7 +107,7 @@ async function accept<Parsed extends WholeCompletion>(
   asked: EndpointCall,
 ): Promise<Accepted<Parsed>> {
   const { args } = context;
-  const { completion, known, defaults, givenFields, call, isFallback } = await admitAndParse(context, asked, () =>
+  const { completion, known, fields, defaults, givenFields, call, isFallback } = await admitAndParse(context, asked, () =>
     parseForModel(context, dialect, asked),
   );
   if (known !== null) checkServerKind(known, 'text');
@@ -123,7 +123,7 @@ async function accept<Parsed extends WholeCompletion>(
       : fitting;
   const requests = plain.map((request) => ({
     ...request,
-    sampling: withDefaults(request.sampling, defaults),
+    sampling: withPenaltyWindow(withDefaults(request.sampling, defaults), fields),
     ...(givenFields && { givenFields }),
   }));
   const { model, n, quorum, tier, scoring, prompt = call.body } = completion;

@@ -2,7 +2,7 @@ import { z } from 'zod';
 
 import { ASK } from '#actors/ask-deadlines.ts';
 import type { Lane } from '#actors/generation/generation-args.ts';
-import { calledModel } from '#actors/job/retry/called-models.ts';
+import { calledModel, MISSING_MODEL } from '#actors/job/retry/called-models.ts';
 import type { FoundModel } from '#actors/model-pool/model-pool.protocol.ts';
 import type { Principal } from '#actors/tenant/tenant.protocol.ts';
 import { type ChatImage, USUAL_IMAGE_TOKENS } from '#contract/inference/chat-image.ts';
@@ -64,7 +64,7 @@ export async function admitAndParse<T>(
  */
 export async function findModel({ args }: InferenceContext, by: Principal, name: string): Promise<FoundModel | null> {
   const [known, found = null] = await lookUp(args, by, name);
-  if (found !== null && by.job !== undefined) await args.services.store.addCalledModels(by.job, [calledModel(known, found)]);
+  if (by.job !== undefined) await args.services.store.addCalledModels(by.job, [found === null ? MISSING_MODEL : calledModel(known, found)]);
   return found;
 }
 

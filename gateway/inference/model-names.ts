@@ -35,12 +35,12 @@ export function withAliases(models: readonly FoundModel[], by: Pick<Principal, '
 
 /** @throws GridError BAD_REQUEST if the name by which the model was found also means another */
 export function checkOneModel({ model: { name }, fixedName, variants }: FoundModel): void {
-  const rename = 'Give the models different names on their servers';
+  const rename = 'Give the models different names on their machines';
   if ((variants?.weights.length ?? 0) > 1)
     throw new GridError('BAD_REQUEST', `The servers of '${name}' have different weights.`, { path: 'model', fix: `${rename}.` });
   if (fixedName === undefined) return;
   throw new GridError('BAD_REQUEST', `The name '${name}' means more than one model.`, {
     path: 'model',
-    fix: `${rename}, or use a name with a hash, such as '${fixedName}'. If one has replaced the other, run \`corpgrid models rm ${name}\`.`,
+    fix: `${rename}, or call a model without settings by its hash, as in '${fixedName}'. If one has replaced the other, run \`corpgrid models rm ${name}\`.`,
   });
 }

@@ -2,6 +2,8 @@ import { GivenField } from '#contract/inference/generation.ts';
 import { REPETITION_WINDOW, type SamplingOptions } from '#contract/inference/sampling.ts';
 import { SamplingDefaults } from '#contract/inference/model-settings.ts';
 
+import { withinLimit } from './request/schema-parts.ts';
+
 /** The names of each value in a request. They are the same in all dialects that have the value. */
 const FIELDS: Readonly<Record<GivenField, readonly string[]>> = {
   temperature: ['temperature'],
@@ -52,4 +54,13 @@ export function withDefaults(requested: SamplingOptions, defaults: SamplingDefau
     ...Object.fromEntries(Object.entries(others).filter(([, value]) => value !== 0)),
     ...(penalty === 1 ? {} : { repetition: { penalty, window: REPETITION_WINDOW } }),
   };
+}
+
+/** Applies the request's `repeat_last_n` to all penalties, also the model's, as llama.cpp does. @param body has passed its schema */
+export function withPenaltyWindow(sampling: SamplingOptions, body: unknown): SamplingOptions {
+  const { repeat_last_n: given } = Object(body) as Record<string, unknown>;
+  const { repetition, frequencyPenalty, presencePenalty, ...unpenalized } = sampling;
+  if (typeof given !== 'number' || (repetition ?? frequencyPenalty ?? presencePenalty) === undefined) return sampling;
+  const window = Math.trunc(given);
+  return window === 0 ? unpenalized : { ...sampling, repetition: { penalty: repetition?.penalty ?? 1, window: withinLimit(window) } };
 }

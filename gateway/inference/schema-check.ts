@@ -1,5 +1,4 @@
 import type { GenerationRequest } from '#contract/inference/generation.ts';
-import { parseJson } from '#contract/json-value.ts';
 
 import { AnswerReader } from './answer-reader.ts';
 import { mayCallTools } from './request/chat-request.ts';
@@ -15,7 +14,7 @@ export function hasSchemas(request: GenerationRequest): boolean {
  * keyword, and a server may enforce none.
  */
 export function replyViolation(request: GenerationRequest, text: string): string | undefined {
-  const { jsonSchema, wholeSchema = jsonSchema, toolUse, thinking, sampling } = request;
+  const { jsonSchema, wholeSchema = jsonSchema, toolUse, thinking } = request;
   const reader = new AnswerReader({ thoughts: thinking !== undefined, calls: mayCallTools(request) });
   const calls: { readonly name: string; json: string }[] = [];
   let content = '';
@@ -26,9 +25,7 @@ export function replyViolation(request: GenerationRequest, text: string): string
     else if (part.type === 'arguments' && last !== undefined) last.json += part.text;
   }
   function check(subject: string, json: string, schema: string | undefined): string | undefined {
-    // The client's own stop string may have ended the JSON early.
-    const isCut = sampling.stop.length > 0 && parseJson(json) === undefined;
-    const violation = schema === undefined || isCut ? undefined : schemaViolation(json, schema);
+    const violation = schema && schemaViolation(json, schema);
     return violation && `${subject} violates its schema (${violation})`;
   }
   if (calls.length === 0) return check("the model's reply", content, wholeSchema);

@@ -3,7 +3,8 @@ import { createContext, Script } from 'node:vm';
 import { type Schema, validate } from '@cfworker/json-schema';
 
 import { formatPattern } from '#contract/inference/grammar/formats.ts';
-import { parseJson } from '#contract/json-value.ts';
+import { UnsupportedPattern } from '#contract/inference/grammar/pattern.ts';
+import { isRecord, parseJson } from '#contract/json-value.ts';
 import { ifPossible } from '#runtime/errors.ts';
 
 /** A client's pattern or references can make a check take for ever. */
@@ -19,15 +20,17 @@ export function schemaViolation(json: string, schemaJson: string): string | unde
   try {
     context['check'] = () => violationOf(value, schemaJson);
     return CALL.runInContext(context, { timeout: TIMEOUT_MS }) as string | undefined;
-  } catch {
-    return 'the schema is invalid, or too complex to be checked';
+  } catch (error) {
+    if (error instanceof UnsupportedPattern) return "a 'pattern' cannot be checked, because its syntax is unknown";
+    return 'the schema or one of its references is invalid, or too complex to be checked';
   } finally {
     context['check'] = undefined;
   }
 }
 
 function violationOf(value: unknown, schemaJson: string): string | undefined {
-  const schema = withoutIgnored(JSON.parse(schemaJson)) as Schema;
+  const ids = Array.from(schemaJson.matchAll(/"\$ref":"(#?[^"#]+)/g), ([, id]) => id);
+  const schema = standardized(JSON.parse(schemaJson), new Set(ids)) as Schema;
   // The two drafts write tuples differently.
   const defaultDraft = schemaJson.includes('"prefixItems"') ? '2020-12' : '2019-09';
   const { errors } = validate(value, schema, { defaultDraft, regExp });
@@ -38,25 +41,50 @@ function violationOf(value: unknown, schemaJson: string): string | undefined {
 /** Keywords whose values are data, and those whose values map any names to schemas. */
 const DATA = new Set(['const', 'enum', 'dependentRequired']);
 const NAMED = new Set(['properties', 'patternProperties', 'dependentSchemas', '$defs', 'definitions']);
+const INCLUSIVE = new Map([
+  ['exclusiveMinimum', 'minimum'],
+  ['exclusiveMaximum', 'maximum'],
+]);
 
-function withoutIgnored(schema: unknown, hasNames = false): unknown {
-  if (typeof schema !== 'object' || schema === null) return schema;
-  if (Array.isArray(schema)) return schema.map((each) => withoutIgnored(each));
-  const kept = Object.entries(schema).filter(([key, given]) => hasNames || !isIgnored(key, given));
-  return Object.fromEntries(
-    kept.map(([key, given]) => [key, !hasNames && DATA.has(key) ? given : withoutIgnored(given, !hasNames && NAMED.has(key))]),
-  );
+/**
+ * The grammar accepts what a validator does not: any mix of drafts and OpenAPI, nulls, repeated ids, and other formats.
+ *
+ * @param ids those that references name. Only the first schema with such an id keeps it.
+ */
+function standardized(schema: unknown, ids: Set<unknown>, hasNames = false): unknown {
+  if (Array.isArray(schema)) return schema.map((each) => standardized(each, ids));
+  if (!isRecord(schema)) return schema;
+  const entries = Object.entries(schema).flatMap(([key, given]): [string, unknown][] => {
+    if (hasNames) return [[key, standardized(given, ids)]];
+    if (key === '$id' ? !ids.delete(given) : isIgnored(key, given)) return [];
+    if (schema['nullable'] === true && (key === 'type' || key === 'enum')) return [[key, [given, key === 'type' ? 'null' : null].flat()]];
+    const inclusive = INCLUSIVE.get(key);
+    if (inclusive !== undefined && typeof given === 'boolean') return given && inclusive in schema ? [[key, schema[inclusive]]] : [];
+    // As a double, a valid number may equal such a bound.
+    if (inclusive !== undefined && Math.abs(Number(given)) > Number.MAX_SAFE_INTEGER) return [[inclusive, given]];
+    return [[key, DATA.has(key) ? given : standardized(given, ids, NAMED.has(key))]];
+  });
+  return Object.fromEntries(entries);
 }
 
-/** The grammar accepts what a validator does not: any mix of drafts, nulls, repeated ids, references to other documents, and other formats. */
 function isIgnored(keyword: string, given: unknown): boolean {
   if (given === null) return keyword !== 'const';
   if (keyword === 'format') return formatPattern(given) === undefined;
-  if (typeof given === 'boolean') return ['required', 'exclusiveMinimum', 'exclusiveMaximum'].includes(keyword);
-  return typeof given === 'string' && (keyword === '$schema' || keyword === '$id' || (keyword === '$ref' && !/^#(\/|$)/.test(given)));
+  return keyword === '$schema' || (keyword === 'required' && typeof given === 'boolean');
 }
 
-/** Many patterns are valid only without the Unicode flag. One that is invalid either way is not enforced. */
+const codeOf = (letter: string): string => `\\u${letter.charCodeAt(0).toString(16).padStart(4, '0')}`;
+const ANCHORS: Readonly<Record<string, string>> = { A: '(?<![^])', Z: '(?![^])', z: '(?![^])' };
+
+/** Also reads the syntax of Python and Rust, in which Pydantic's patterns are written. @throws UnsupportedPattern */
 function regExp(pattern: string): RegExp {
-  return ifPossible(() => new RegExp(pattern, 'u')) ?? ifPossible(() => new RegExp(pattern)) ?? /(?:)/;
+  const [start = '', flags = ''] = /^\(\?([ims]+)\)/.exec(pattern) ?? [];
+  const source = pattern
+    .slice(start.length)
+    .replaceAll('(?P<', '(?<')
+    .replaceAll(/\\([^])/g, (escape, letter: string) => ANCHORS[letter] ?? (/[\da-z]/i.test(letter) ? escape : codeOf(letter)));
+  // Many patterns are valid only without the Unicode flag.
+  const found = ifPossible(() => new RegExp(source, `${flags}u`)) ?? ifPossible(() => new RegExp(source, flags));
+  if (found === undefined) throw new UnsupportedPattern();
+  return found;
 }

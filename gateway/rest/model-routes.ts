@@ -106,22 +106,29 @@ export function modelRoutes(serve: Serve, args: GatewayArgs): void {
     const isSplit = ({ stored, fitsOn, settings }: PoolReport): boolean =>
       stored !== null && (fitsOn.length === 0 || settings?.split !== undefined);
     const machines = reports.some(isSplit) ? await models.machines(undefined, SLOW_ASK) : [];
-    const found = reports.some(({ model }) => model.size === UPSTREAM_SIZE) ? await models.names(undefined, SLOW_ASK) : [];
-    const relayed = new Map(found.flatMap((one) => (one.model.size === UPSTREAM_SIZE ? [[one.model.name, one]] : [])));
+    const found = reports.some(({ stored }) => stored === null) ? await models.names(undefined, SLOW_ASK) : [];
+    const byName = new Map(found.map((one) => [one.model.name, one]));
     return reports.map((report) => {
       const { model, stored, settings } = report;
       const split = stored !== null && isSplit(report) ? modelFit(stored, model.contextSize, settings, machines).split : undefined;
-      const known = relayed.get(model.name);
+      const known = byName.get(model.name);
       const fixedName = known?.model.sha256 === model.sha256 ? known.fixedName : undefined;
-      const traits = known && {
+      const traits = known?.model.size === UPSTREAM_SIZE && {
         kind: known.kind,
         contextSize: known.model.contextSize,
         isContextAssumed: known.isContextAssumed,
-        fixedName,
       };
       const { weights = [], contextSizes = [] } = known?.variants ?? {};
       const mixed = (weights.length > 1 || contextSizes.length > 1) && { differentServers: { weights: weights.length > 1, contextSizes } };
-      return { ...modelReport(report), ...traits, ...mixed, ...waitingOf(report, by), ...serverOf(report, by), ...(split && { split }) };
+      return {
+        ...modelReport(report),
+        ...traits,
+        fixedName,
+        ...mixed,
+        ...waitingOf(report, by),
+        ...serverOf(report, by),
+        ...(split && { split }),
+      };
     });
   }
 

@@ -45,7 +45,8 @@ export function storedModelRoutes(serve: Serve, { models, modelDownloads, servic
   /** Forgets the upstream model that has had this name before the present one. Returns whether there was one. */
   async function forgetReplaced(name: string): Promise<boolean> {
     const found = await models.find(name, SLOW_ASK);
-    if (found?.fixedName === undefined || (await services.store.firstUpstreamModels()).get(name) === found.model.sha256) return false;
+    const first = (await services.store.firstUpstreamModels()).get(name);
+    if (found?.fixedName === undefined || first === undefined || first === found.model.sha256) return false;
     await services.store.forgetNamesakes(found.model);
     models.reload();
     return true;

@@ -34,17 +34,27 @@ const DETECTION_CANDIDATES = 3;
 
 export interface PieceListener {
   /** Called when the file has proved to be a recording. Its rejection ends the transcription. It may call `wait` repeatedly to delay it. */
-  decoded(seconds: number, isCut: boolean, wait: (reason: string) => Promise<void>): Promise<void>;
+  decoded(seconds: number, wait: (reason: string) => Promise<void>): Promise<void>;
   /** Called in the order of the recording. `seconds` is the end of the piece. */
   transcribed(part: TranscriptPart, seconds: number): void;
   progressed(progress: TranscriptionProgress): void;
 }
 
-/** The language is null if the recording has no speech. @throws as `PrivateJobClient` and `readSplit` */
+export interface RecordingRequest {
+  readonly settings: PieceSettings;
+  /** The client accepts the transcript of a file that is cut off, or of one of several tracks. */
+  readonly acceptsPart: boolean;
+}
+
+/**
+ * The language is null if the recording has no speech.
+ *
+ * @throws as `PrivateJobClient` and `readSplit`; GridError BAD_REQUEST if only a part of the file can be transcribed
+ */
 export async function transcribePieces(
   job: PrivateJobClient,
   recording: ObjectRef,
-  given: PieceSettings,
+  { settings: given, acceptsPart, isUploadCut }: RecordingRequest & { readonly isUploadCut: boolean },
   listener: PieceListener,
   clock: Pick<Clock, 'now'>,
 ): Promise<{ readonly language: string | null; readonly warnings: readonly string[] }> {
@@ -76,7 +86,17 @@ export async function transcribePieces(
     track: [track, skippedTracks],
   } = await readSplit(await run(recording));
   const duration = samples / SAMPLE_RATE;
-  await listener.decoded(duration, isCut, (waiting) => {
+  const warnings: string[] = [];
+  if (isCut || isUploadCut) warnings.push(`The file is cut off or damaged after ${Math.round(duration)} seconds.`);
+  if (skippedTracks > 0)
+    warnings.push(
+      `The file has audio tracks beside track ${track + 1}. Extract each with ffmpeg -i FILE -map 0:a:N track.ogg, where N counts from 0.`,
+    );
+  if (warnings.length > 0 && !acceptsPart) {
+    const fix = 'To transcribe only this part of the file, set the field partial=true, or --partial in the CLI.';
+    throw new GridError('BAD_REQUEST', warnings.join(' '), { path: 'file', fix });
+  }
+  await listener.decoded(duration, (waiting) => {
     report({ duration, waiting });
     return job.idle();
   });
@@ -115,16 +135,8 @@ export async function transcribePieces(
     segments += part.segments.length;
     report({ fraction: (index + 1) / pieces.length });
   }
-  const warnings = [
-    ...(skippedTracks > 0
-      ? [`Only audio track ${track + 1} was transcribed. Extract another with ffmpeg -i FILE -map 0:a:N track.ogg, where N counts from 0.`]
-      : []),
-    ...(segments > 0
-      ? []
-      : [
-          `No speech was found: the recording has ${pieces.length > 0 ? 'only music, noise or sounds that the model cannot read' : 'only silence or steady noise'}.`,
-        ]),
-  ];
+  const sounds = pieces.length > 0 ? 'only music, noise or sounds that the model cannot read' : 'only silence or steady noise';
+  if (segments === 0) warnings.push(`No speech was found: the recording has ${sounds}.`);
   return { language, warnings };
 }
 

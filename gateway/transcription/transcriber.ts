@@ -6,7 +6,7 @@ import type { DeviceSummary } from '#contract/api/live.ts';
 import { privateJobId } from '#contract/jobs/private-job.ts';
 import type { ObjectRef } from '#contract/primitives.ts';
 import { languageName, languagesOf } from '#contract/speech/languages.ts';
-import { jsonLine, type PieceSettings } from '#contract/speech/speech-shards.ts';
+import { jsonLine } from '#contract/speech/speech-shards.ts';
 import { textOf, type Transcript, type TranscriptSegment, type TranscriptWord } from '#contract/speech/transcript.ts';
 import { GridError } from '#runtime/errors.ts';
 
@@ -18,7 +18,7 @@ import { Eraser } from './eraser.ts';
 import { PrivateJobClient } from './private-job-client.ts';
 import { SpeechFiles } from './speech-files.ts';
 import { poolsFor, speechJobSpec, threadsFor } from './speech-job.ts';
-import { type PieceListener, transcribePieces } from './transcribe-pieces.ts';
+import { type PieceListener, type RecordingRequest, transcribePieces } from './transcribe-pieces.ts';
 
 /** Usage and token limits count audio as input tokens. */
 const TOKENS_PER_SECOND = 10;
@@ -38,13 +38,6 @@ export interface TranscriptionResult {
 }
 
 /** One request. Nothing of it is kept once `Transcriber.serve` has ended. */
-const CUT_WARNING = 'The file is cut off or damaged, so the transcript has only the audio that remains.';
-
-function cutOff(seconds: number): GridError {
-  const fix = 'Send the whole file, or accept this part with the field partial=true, or --partial in the CLI.';
-  return new GridError('BAD_REQUEST', `The file is cut off or damaged after ${Math.round(seconds)} seconds.`, { path: 'file', fix });
-}
-
 export interface Transcription {
   /** Streams the file to the object store. @throws GridError BAD_REQUEST, TOO_LARGE */
   upload(file: AsyncIterable<Uint8Array>): Promise<ObjectRef>;
@@ -52,7 +45,7 @@ export interface Transcription {
   run(
     recording: ObjectRef,
     model: SpeechModel,
-    asked: { readonly settings: PieceSettings; readonly acceptsPart: boolean },
+    asked: RecordingRequest,
     listener: Omit<PieceListener, 'decoded'>,
   ): Promise<TranscriptionResult>;
 }
@@ -132,7 +125,6 @@ export class Transcriber {
     const segments: TranscriptSegment[] = [];
     const words: TranscriptWord[] = [];
     const tokensOf = (seconds: number): number => Math.ceil(seconds * TOKENS_PER_SECOND);
-    let isCut = isUploadCut;
     let duration = 0;
     let doneSeconds = 0;
     let outputTokens = 0;
@@ -141,9 +133,7 @@ export class Transcriber {
     try {
       const pieces: PieceListener = {
         ...listener,
-        async decoded(seconds, lacksEnd, wait) {
-          isCut ||= lacksEnd;
-          if (isCut && !acceptsPart) throw cutOff(seconds);
+        async decoded(seconds, wait) {
           duration = seconds;
           admitted = await admission.reserve(by, tokensOf(seconds), () =>
             wait('waiting, because the key has reached its limit of tokens a minute'),
@@ -157,8 +147,13 @@ export class Transcriber {
           listener.transcribed(part, seconds);
         },
       };
-      const { language, warnings: others } = await transcribePieces(job, recording, settings, pieces, args.host.clock);
-      const warnings = isCut ? [CUT_WARNING, ...others] : others;
+      const { language, warnings } = await transcribePieces(
+        job,
+        recording,
+        { settings, acceptsPart, isUploadCut },
+        pieces,
+        args.host.clock,
+      );
       doneSeconds = duration;
       outcome = 'stop';
       const transcript: Transcript = {

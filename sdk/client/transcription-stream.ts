@@ -16,7 +16,7 @@ export interface TranscribeOptions {
   readonly translate?: boolean | undefined;
   /** The transcript also has the time of each word. */
   readonly words?: boolean | undefined;
-  /** A recording that is cut off is transcribed as far as it goes, instead of being refused. */
+  /** Transcribes what remains of a recording that is cut off, or one of several audio tracks. Otherwise such a file is refused. */
   readonly partial?: boolean | undefined;
   /** From 0, the default, to 1. */
   readonly temperature?: number | undefined;

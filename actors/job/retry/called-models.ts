@@ -13,11 +13,15 @@ export function calledModel(name: string, { model, settings, weights }: Pick<Fou
   return { name, sha256: model.sha256, settings: sha256Hex(Buffer.from(canonicalJson(JSON.parse(JSON.stringify(answering))))) };
 }
 
+/** Recorded for any name that was not found, because the model may exist later. */
+export const MISSING_MODEL: CalledModel = { name: '', sha256: '', settings: '' };
+
 /** Why the models of an earlier job may now answer otherwise, or null. */
 export async function modelChange({ findModel }: Pick<Services, 'findModel'>, { spec, calledModels }: JobRow): Promise<string | null> {
   if (spec.network?.grid !== true) return null;
   if (calledModels === undefined) return 'it has no record of the models that it called';
   for (const { name, sha256, settings } of calledModels) {
+    if (sha256 === MISSING_MODEL.sha256) return 'it asked for a model that did not exist';
     const found = await findModel?.(name);
     if (found?.model.sha256 !== sha256) return `the model ${name} was replaced or removed`;
     if (calledModel(name, found).settings !== settings) return `the settings of the model ${name} changed`;

@@ -12,7 +12,7 @@ export const FEATURES = {
   // The default of Ollama's dialect is no reason to refuse.
   top_k: ({ sampling, givenFields }) => sampling.topK !== undefined && givenFields?.includes('topK') !== false,
   min_p: ({ sampling }) => sampling.minP !== undefined,
-  repetition_penalty: ({ sampling }) => sampling.repetition !== undefined,
+  repetition_penalty: ({ sampling }) => (sampling.repetition?.penalty ?? 1) !== 1,
   repeat_last_n: ({ sampling, givenFields }) =>
     (sampling.repetition?.window ?? NO_TOKEN_LIMIT) < NO_TOKEN_LIMIT && givenFields?.includes('repetitionWindow') === true,
   logit_bias: ({ sampling }) => sampling.logitBias !== undefined,

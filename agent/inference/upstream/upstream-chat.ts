@@ -15,7 +15,7 @@ import { type Choice, type Chunk, type ChunkStream, openAiChunks } from './upstr
 import { logprobsOf } from './upstream-logprobs.ts';
 import { controlledChunks } from './upstream-reasoning.ts';
 import { isLikeVllm, type ServerKind } from './server-kinds.ts';
-import { refuseUnsupported, upstreamCall, withDocumentsAsText } from './upstream-request.ts';
+import { refuseUnsupported, type RequestForm, upstreamCall, withDocumentsAsText } from './upstream-request.ts';
 import { answerStops, callStops, withServerStops } from './upstream-stops.ts';
 import type { UpstreamTraits } from './upstream-traits.ts';
 
@@ -27,7 +27,9 @@ const USAGE_TIMEOUT_MS = 1_000;
 const CHARACTERS_PER_TOKEN = 4;
 
 /** The finish reasons of a completion that the server could not finish. */
-const ABORTED: ReadonlySet<string> = new Set(['error', 'abort']);
+const ABORTED: ReadonlySet<string> = new Set(['error', 'abort', 'insufficient_system_resource']);
+/** Those of a completion that the server has cut short, such as Mistral's `model_length` and vLLM's `repetition`. */
+const INCOMPLETE = /length|tokens|context|repetition/i;
 
 /** The stop string that ended the completion, if the request wants it in the text and the server names it. */
 function includedStop({ stop, includeStop }: SamplingOptions, choice: Choice): string {
@@ -53,7 +55,7 @@ function textWriter(request: GenerationRequest): (choice: Choice) => string {
   const shown = isCallForced(request) ? fromFirstCall() : (text: string) => text;
   return (choice) => {
     const { delta, text, finish_reason: finish } = choice;
-    const answer = shown((delta?.content ?? text ?? '') + includedStop(request.sampling, choice));
+    const answer = shown((delta?.content ?? text ?? '') + (delta?.refusal ?? '') + includedStop(request.sampling, choice));
     const reasoning = phase === 'answer' ? '' : (delta?.reasoning_content ?? delta?.reasoning ?? '');
     const opened = reasoning !== '' && phase === 'before' ? REASONING_OPEN : '';
     if (opened !== '') phase = 'thought';
@@ -68,8 +70,8 @@ function textWriter(request: GenerationRequest): (choice: Choice) => string {
 function outcomeOf(finish: string | undefined): 'stop' | 'length' {
   if (finish === undefined) throw new ServedError('UPSTREAM', 'the stream ended before the completion did');
   if (ABORTED.has(finish)) throw new ServedError('UPSTREAM', `the server aborted the completion (${finish})`);
-  if (finish === 'content_filter') throw new ServedError('CONTENT_FILTER', 'the upstream refuses the content');
-  return finish === 'length' ? 'length' : 'stop';
+  if (finish === 'content_filter' || finish === 'refusal') throw new ServedError('CONTENT_FILTER', 'the upstream refuses the content');
+  return INCOMPLETE.test(finish) ? 'length' : 'stop';
 }
 
 /** Writes the events of one completion to its consumer, up to the first stop string. */
@@ -252,9 +254,17 @@ export async function completeByUpstream(
   refuseUnsupported(asked, kind);
   // vLLM and SGLang validate the effort, where other servers may print any word into the prompt.
   const levels = isLikeVllm(kind) ? EFFORT_LEVELS : efforts;
-  const send = (request: GenerationRequest): ChunkStream => openAiChunks(http, upstreamCall(model, request, kind));
-  const start = (request: GenerationRequest): ChunkStream => controlledChunks(request, send, levels);
-  const end = await relayCompletion(host, start, { ...completion, request: asked }, isLikeVllm(kind));
+  function relay(form: Pick<RequestForm, 'omitsDefaults'>): Promise<CompletionEnd> {
+    const send = (request: GenerationRequest): ChunkStream => openAiChunks(http, upstreamCall(model, { ...request, ...form }, kind));
+    const start = (request: GenerationRequest): ChunkStream => controlledChunks(request, send, levels);
+    return relayCompletion(host, start, { ...completion, request: asked }, isLikeVllm(kind));
+  }
+  // Some hosted models take only one of `temperature` and `top_p`, or neither, and their refusal names the field.
+  const end = await relay({}).catch((error: unknown) => {
+    if (kind !== 'other' || !(error instanceof ServedError) || error.status !== 400 || !/temperature|top_p/.test(error.message))
+      throw error;
+    return relay({ omitsDefaults: true });
+  });
   // The upstream has one cache for all tenants, so its count would reveal their prompts.
   return { ...end, cachedTokens: 0 };
 }

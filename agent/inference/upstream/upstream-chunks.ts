@@ -24,6 +24,8 @@ const Choice = z.object({
       reasoning_content: z.string().nullish(),
       reasoning: z.string().nullish(),
       content: z.string().nullish(),
+      /** OpenAI's models decline a request here instead of in `content`. */
+      refusal: z.string().nullish(),
       tool_calls: z.array(CallDelta).nullish(),
     })
     .nullish(),

@@ -14,6 +14,8 @@ import { FEATURES, hasTokenizer, isLikeVllm, KINDS, type ServerKind } from './se
 export interface RequestForm extends GenerationRequest {
   /** The server gets `grammar` in place of the tools and the schema, of which it would enforce less. */
   readonly sendsGrammar?: true;
+  /** The server gets `temperature` and `top_p` only if someone has set them. */
+  readonly omitsDefaults?: true;
   /** The agent may end the reply before the server's final counts, so each event should have them. */
   readonly countsEachEvent?: true;
 }
@@ -42,7 +44,9 @@ export function refuseUnsupported(request: GenerationRequest, kind: ServerKind):
     [grammar !== undefined && jsonSchema === undefined && toolUse === undefined, 'a grammar without a schema'],
   ];
   const [, name] = features.find(([isRefused]) => isRefused) ?? [];
-  if (name !== undefined) throw new ServedError('UNSUPPORTED', `the server that runs this model does not support ${name} here`);
+  if (name === undefined) return;
+  const fix = name === 'optional tools beside a schema' ? 'send the schema in a last request without tools' : 'leave it out';
+  throw new ServedError('UNSUPPORTED', `the server that runs this model does not support ${name}; ${fix}, or use a pulled model`);
 }
 
 /** Whether the client or an admin has set the field. For a model of the grid's own llama-server, all values count. */
@@ -51,15 +55,16 @@ function isGiven({ givenFields }: GenerationRequest, field: GivenField): boolean
 }
 
 /** The sampling fields under this kind's names. Neutral values are sent too, because they must replace the server's own defaults. */
-export function samplingOf(request: GenerationRequest, kind: ServerKind): object {
+export function samplingOf(request: RequestForm, kind: ServerKind): object {
   const { temperature, topP, topK, minP = 0, seed, stop, frequencyPenalty, presencePenalty, repetition, logitBias } = request.sampling;
   const { samplers } = KINDS[kind];
   const { penalty = 1, window } = repetition ?? {};
   // Many hosted APIs refuse these two fields, and have no other default. JSON leaves out what is undefined.
   const neutral = (field: GivenField): 0 | undefined => (samplers !== undefined || isGiven(request, field) ? 0 : undefined);
+  const isSent = (field: GivenField): boolean => request.omitsDefaults !== true || isGiven(request, field);
   return {
-    temperature,
-    top_p: topP,
+    temperature: isSent('temperature') ? temperature : undefined,
+    top_p: isSent('topP') ? topP : undefined,
     // llama.cpp may have been started with one seed for all requests, and takes the largest as a request for a random one.
     seed: samplers === 'llama.cpp' || isGiven(request, 'seed') ? Math.min(seed, 0xffff_fffe) : undefined,
     stop: stop.length === 0 ? undefined : stop,

@@ -130,7 +130,7 @@ export function printServer({ name, server, differentServers, fixedName }: Model
   }
   if (fixedName !== undefined)
     print(
-      `warning: ${name} means more than one model, so requests for it are refused.\n  fix: give the models different names on their servers. A model without settings also answers to ${fixedName}. If it has replaced the other, run \`${CLI} models rm ${name}\``,
+      `warning: ${name} means more than one model, so requests for it are refused.\n  fix: give the models different names on their machines. A model without settings also answers to ${fixedName}. If it has replaced the other, run \`${CLI} models rm ${name}\``,
     );
   if (failure !== undefined) print(`the server of ${name} failed: ${failureText(failure)}\n  fix: ${failureFix(name, failure)}`);
 }

@@ -49,7 +49,7 @@ export function transcribeCommand(program: Command): void {
     .option('--prompt <text>', 'names and terms whose spelling the model should follow')
     .option('--translate', 'translate into English')
     .option('--words', 'add the time of each word to the JSON')
-    .option('--partial', 'transcribe what remains of a recording that is cut off')
+    .option('--partial', 'transcribe what remains of a recording that is cut off, or one of several audio tracks')
     .action((model: string, files: string[], options: Options) => interruptible((signal) => transcribe(model, files, options, signal)));
 }
 

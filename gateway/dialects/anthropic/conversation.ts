@@ -20,7 +20,7 @@ const CALL_FIELDS: CallFields = { name: `${BLOCK}.name`, callId: `${BLOCK}.id`, 
 /** Consecutive messages of one role form one group. */
 type MessageGroup =
   | { readonly role: 'system'; readonly texts: string[] }
-  | { readonly role: 'user'; readonly results: DraftMessage[]; parts: Part[] }
+  | { readonly role: 'user'; readonly results: DraftMessage[]; readonly parts: Part[]; earlierParts: number }
   | { readonly role: 'assistant'; readonly texts: string[]; readonly thoughts: string[]; readonly calls: ToolCall[] };
 
 /**
@@ -36,8 +36,6 @@ export function conversationOf({ system, messages }: Pick<PromptBody, 'system' |
     const last = groups.at(-1);
     const group = last?.role === role ? last : emptyGroup(role);
     if (group !== last) groups.push(group);
-    if (group.role === 'user' && messages[index + 1]?.role !== 'user')
-      group.parts = group.parts.map((part) => (typeof part === 'string' ? part : { ...part, isEarlier: true }));
     // The schema has matched the blocks to the role.
     for (const [at, block] of blocksOf<Exclude<typeof content, string>[number]>(content).entries()) {
       if (group.role === 'system' && 'ignoredType' in block) ignored.push(`messages[].content[].type=${block.ignoredType}`);
@@ -45,13 +43,17 @@ export function conversationOf({ system, messages }: Pick<PromptBody, 'system' |
       else if (group.role === 'user') addUserBlock(group, block as UserBlock, `${path}[${at}]`);
       else addAssistantBlock(group, block as AssistantBlock, ignored);
     }
+    // The rule of `newestUserMessages`, for messages that are merged.
+    const hasText = blocksOf<object>(content).some((block) => 'text' in block && block.text !== '');
+    if (group.role === 'user' && messages[index + 1]?.role === 'user' && hasText) group.earlierParts = group.parts.length;
   }
   const newest = messages.findLastIndex(({ role }) => role === 'user');
   const asked = messages[newest];
   const blocks = asked?.role === 'user' ? blocksOf<UserBlock>(asked.content) : [];
   const cited = blocks.findIndex((block) => 'citations' in block && block.citations?.enabled === true);
   if (cited >= 0) throw unsupportedParameter(`messages[${newest}].content[${cited}].citations`, 'Ask the model to quote its sources.');
-  const all = withAttachments(withPairedCalls(groups.flatMap(messagesOf), CALL_FIELDS, ignored), reading);
+  const drafts = groups.flatMap(messagesOf);
+  const all = withAttachments(withPairedCalls(drafts, CALL_FIELDS, ignored), reading, drafts);
   const last = all.at(-1);
   // An empty prefill is dropped.
   if (last?.role === 'assistant' && last.content === '') all.pop();
@@ -81,7 +83,7 @@ function withoutBudget(text: string, ignored: string[]): string {
 
 function emptyGroup(role: MessageGroup['role']): MessageGroup {
   if (role === 'system') return { role, texts: [] };
-  return role === 'user' ? { role, results: [], parts: [] } : { role, texts: [], thoughts: [], calls: [] };
+  return role === 'user' ? { role, results: [], parts: [], earlierParts: 0 } : { role, texts: [], thoughts: [], calls: [] };
 }
 
 function messagesOf(group: MessageGroup): DraftMessage[] {
@@ -91,7 +93,10 @@ function messagesOf(group: MessageGroup): DraftMessage[] {
   }
   if (group.role === 'user') {
     // Templates expect the results directly after the calls.
-    const { results, parts } = group;
+    const { results, earlierParts } = group;
+    const parts = group.parts.map((part, at): Part =>
+      typeof part === 'string' || at >= earlierParts ? part : { ...part, isEarlier: true },
+    );
     return results.length > 0 && parts.length === 0 ? results : [...results, { role: 'user', parts }];
   }
   const thoughts = group.thoughts.filter((text) => text !== '').join('\n\n');

@@ -20,7 +20,7 @@ import {
   withSchemaInstruction,
 } from '#gateway/inference/request/chat-request.ts';
 import { lenientParser } from '#gateway/inference/request/lenient-parser.ts';
-import { type RefusedFields, refusing } from '#gateway/inference/request/refused-fields.ts';
+import { OF_OTHER_APIS, type RefusedFields, refusing, UNAPPLIED } from '#gateway/inference/request/refused-fields.ts';
 import { samplingOf } from '#gateway/inference/request/schema-parts.ts';
 
 import { conversationOf } from './conversation.ts';
@@ -35,7 +35,12 @@ const REFUSED: RefusedFields = {
   ...refusing('mcp_servers container', "The grid runs no tools; run them in the client, and describe them in 'tools'."),
   'output_config.task_budget': ["Use 'max_tokens'."],
 };
-const parseMessageBody = lenientParser(MessageBody, { ...REFUSED, compaction: ['Ask the model for a summary.'] });
+const parseMessageBody = lenientParser(MessageBody, {
+  ...UNAPPLIED,
+  ...OF_OTHER_APIS,
+  ...REFUSED,
+  compaction: ['Ask the model for a summary.'],
+});
 const parsePromptBody = lenientParser(PromptBody, REFUSED);
 
 /** A request that continues a thread has only the newest messages, so its `thread` cannot be ignored. */
@@ -62,7 +67,7 @@ export function parseMessageRequest(body: unknown, randomSeed: () => number, ima
   // For `max_tokens: 0` the engine generates one token, which is discarded.
   const sampling = samplingOf(
     { temperature, top_p: topP, top_k: topK, stop: stops },
-    { maxTokens: Math.max(1, maxTokens), logprobs: undefined, randomSeed, ignored },
+    { maxTokens: Math.max(1, maxTokens), logprobs: undefined, randomSeed },
   );
   const { request, schemaNotes } = requestOf(data, stops.length === 0 ? sampling : { ...sampling, includeStop: true }, { images, ignored });
   const display = data.thinking?.display === 'omitted' ? 'omitted' : 'shown';

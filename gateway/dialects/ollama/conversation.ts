@@ -67,7 +67,7 @@ export function conversationOf(messages: readonly Message[], reading: Reading, r
     unanswered = [...toolCalls];
     return { role, parts: [content], ...(thinking ? { thoughts: thinking } : {}), ...(toolCalls.length > 0 && { toolCalls }) };
   });
-  const all = withAttachments(withPairedCalls(drafts, CALL_FIELDS, reading.ignored), reading);
+  const all = withAttachments(withPairedCalls(drafts, CALL_FIELDS, reading.ignored), reading, drafts);
   const last = all.at(-1);
   // Chat applications append an empty message for the reply.
   if (all.length > 1 && last?.role === 'assistant' && last.content === '') all.pop();

@@ -112,12 +112,12 @@ function translate(
   if (body.keep_alive != null) ignored.push('keep_alive');
   const schema = format === 'json' ? { type: 'object' } : format || undefined;
   const output: RequestedOutput = { tools, choice: 'auto', parallel: true, format: { param: 'format', schema, isStrict: false } };
-  const { schemaNotes, ...fields } = { ...input, sampling: optionsOf(body, newSeed, ignored), ...outputFieldsOf(output, ignored) };
+  const { schemaNotes, ...fields } = { ...input, sampling: optionsOf(body, newSeed), ...outputFieldsOf(output, ignored) };
   const request = checkedChatRequest(fields, output);
   return { model, request, schemaNotes, stream: stream ?? true, ignored, dropsOldMessages: body.truncate !== false };
 }
 
-function optionsOf({ options, logprobs, top_logprobs: alternatives }: Body, randomSeed: () => number, ignored: string[]): SamplingOptions {
+function optionsOf({ options, logprobs, top_logprobs: alternatives }: Body, randomSeed: () => number): SamplingOptions {
   const { num_predict: limit, seed, temperature, top_k: topK, top_p: topP, ...others } = options ?? {};
   const fields = {
     ...others,
@@ -126,15 +126,11 @@ function optionsOf({ options, logprobs, top_logprobs: alternatives }: Body, rand
     top_p: topP ?? DEFAULTS.topP,
     seed: seed === -1 ? null : seed,
   };
-  const unused: string[] = [];
-  const sampling = samplingOf(fields, {
+  return samplingOf(fields, {
     maxTokens: limit != null && limit > 0 ? limit : NO_TOKEN_LIMIT,
     logprobs: logprobs === true ? (alternatives ?? 0) : undefined,
     randomSeed,
-    ignored: unused,
   });
-  ignored.push(...unused.map((name) => `options.${name}`));
-  return sampling;
 }
 
 function reasoningOf({ think }: Body): ReturnType<typeof reasoningFieldsOf> {

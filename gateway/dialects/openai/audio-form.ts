@@ -57,7 +57,7 @@ export interface AudioForm {
   readonly format: TranscriptFormat;
   readonly streams: boolean;
   readonly showsProgress: boolean;
-  /** A recording that is cut off is transcribed as far as it goes. */
+  /** As in `RecordingRequest`. */
   readonly acceptsPart: boolean;
   readonly settings: PieceSettings;
   /** The fields without effect. */

@@ -9,14 +9,13 @@ import type { AnswerPart } from '#contract/inference/tool-call-reader.ts';
  * `input`, and the client gets the value of that parameter.
  */
 
-export const CUSTOM_PARAMETERS = {
-  type: 'object',
-  properties: { input: { type: 'string', description: 'The complete input of the tool, as plain text.' } },
-  required: ['input'],
-  additionalProperties: false,
-};
+export function customParameters(regex: string | undefined): object {
+  const pattern = regex && `^(?:${regex})$`;
+  const input = { type: 'string', description: 'The complete input of the tool, as plain text.', ...(pattern && { pattern }) };
+  return { type: 'object', properties: { input }, required: ['input'], additionalProperties: false };
+}
 
-/** The grammar of a custom tool's input. The model is shown it, but it is not enforced. */
+/** The grammar of a custom tool's input. The model is shown it, and a regular expression is also enforced. */
 export const InputGrammar = { syntax: z.string().max(40), definition: Text };
 
 export function describeCustomTool(description: string | null | undefined, grammar?: { syntax: string; definition: string }): string {

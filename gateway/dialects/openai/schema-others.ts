@@ -82,7 +82,6 @@ export function parseCompletionRequest(body: unknown, randomSeed: () => number):
     maxTokens: generates ? (data.max_tokens ?? DEFAULT_TEXT_TOKENS) : 1,
     logprobs: data.logprobs ?? undefined,
     randomSeed,
-    ignored,
   });
   return {
     model: data.model,

@@ -47,10 +47,14 @@ function truncationOf(body: TruncationBody, limits: Omit<Truncation, 'side'> = {
   return { truncation: { side, ...limits, ...(maxTokens != null && maxTokens > 0 && { maxTokens }) } };
 }
 
-/** The fields of vLLM and llama.cpp that would change a vector or a score. */
+/** The fields of vLLM, llama.cpp and the providers of embeddings that would change a vector or a score. */
 const REFUSED: RefusedFields = {
-  ...refusing('normalize use_activation add_special_tokens', LEAVE_OUT, [true]),
-  ...refusing('messages chat_template_kwargs', LEAVE_OUT),
+  ...refusing('normalize normalized activation use_activation add_special_tokens', LEAVE_OUT, [true]),
+  ...refusing('messages chat_template_kwargs late_chunking', LEAVE_OUT),
+  ...refusing('instruction input_type task prompt_name', "Begin each text with the prefix that the model expects, such as 'query: '."),
+  ...refusing('rank_fields documents[].image', 'Send each document as one text.'),
+  output_dimension: ["Use 'dimensions'."],
+  ...refusing('output_dtype embedding_type', LEAVE_OUT, ['float']),
   padding: [LEAVE_OUT, ['do_not_pad']],
   embd_normalize: [LEAVE_OUT, [2]],
   embed_dtype: [LEAVE_OUT, ['float32']],

@@ -4,7 +4,7 @@ import type { ToolCall, ToolChoice } from '#contract/inference/generation.ts';
 import { checkToolNames, onlyBuiltInTools, type RequestedTool } from '#gateway/inference/request/chat-request.ts';
 import { CallId, JsonSchema, optional, Text, ToolName } from '#gateway/inference/request/schema-parts.ts';
 
-import { CUSTOM_PARAMETERS, customArguments, describeCustomTool, InputGrammar } from './custom-tools.ts';
+import { customArguments, customParameters, describeCustomTool, InputGrammar } from './custom-tools.ts';
 import { refuse } from './errors.ts';
 
 /** The tools of a chat request, the choice among them, and earlier calls. */
@@ -106,9 +106,12 @@ function offeredOf(tool: z.infer<typeof Tool>, index: number, ignored: string[])
   }
   if (tool.type === 'custom') {
     const { name, format } = tool.custom;
-    const description = describeCustomTool(tool.custom.description, format?.type === 'grammar' ? format.grammar : undefined);
+    const grammar = format?.type === 'grammar' ? format.grammar : undefined;
+    const description = describeCustomTool(tool.custom.description, grammar);
+    const regex = grammar?.syntax === 'regex' ? grammar.definition : undefined;
+    const input = { parameters: customParameters(regex), isStrict: regex !== undefined };
     const param = `tools[${index}].custom`;
-    return [{ param, schemaParam: `${param}.format`, name, description, parameters: CUSTOM_PARAMETERS, isStrict: false, isCustom: true }];
+    return [{ param, schemaParam: `${param}.format`, name, description, ...input, isCustom: true }];
   }
   ignored.push(`tools[].type=${tool.type}`);
   return [];

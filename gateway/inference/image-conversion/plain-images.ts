@@ -1,4 +1,4 @@
-import { type ChatImage, imagesOf, MAX_IMAGE_BYTES, newestUserMessage, noteFor } from '#contract/inference/chat-image.ts';
+import { type ChatImage, hasContent, imagesOf, MAX_IMAGE_BYTES, newestUserMessages, noteFor } from '#contract/inference/chat-image.ts';
 import type { ChatMessage, GenerationRequest } from '#contract/inference/generation.ts';
 import { sha256Hex } from '#runtime/identity/digest.ts';
 import { messageSize } from '#runtime/link/message-size.ts';
@@ -18,7 +18,7 @@ const REASONS = {
  * Makes every image an upright, opaque PNG or JPEG file, because engines ignore EXIF data and alpha channels, and lack WebP or GIF. As in
  * `withAttachments`, an unreadable image of an earlier message becomes a note, which is reported in `ignored`.
  *
- * @throws BadChatRequest for an unreadable image in the `newestUserMessage`; as `convertImages`
+ * @throws BadChatRequest for an unreadable image in the `newestUserMessages`; as `convertImages`
  */
 export async function withPlainImages(request: GenerationRequest, tenant: string, ignored: string[]): Promise<GenerationRequest> {
   const all = imagesOf(request);
@@ -28,15 +28,16 @@ export async function withPlainImages(request: GenerationRequest, tenant: string
   const growth = Math.max(0, Math.min(unused, MAX_BYTES - messageSize(request, Number.POSITIVE_INFINITY))) / unknown.length;
   const orders = unknown.map(({ data }) => ({ data, maxLength: data.length + growth }));
   const results = await convertImages(tenant, orders);
-  const newest = newestUserMessage(request.messages ?? []);
-  const messages = request.messages?.map(({ images: given = [], ...message }, index): ChatMessage => {
+  const newest = newestUserMessages(request.messages ?? [], hasContent);
+  const messages = request.messages?.map((sent): ChatMessage => {
+    const { images: given = [], ...message } = sent;
     let { content } = message;
     const images = given.flatMap((image, number): ChatImage | [] => {
       const at = image.at + content.length - message.content.length;
       const result = results[unknown.indexOf(image)] ?? 'unchanged';
       if (result === 'unchanged') return { ...image, at };
       if (typeof result !== 'string') return { ...result, at, original: sha256Hex(Buffer.from(image.data, 'base64')) };
-      if (index === newest)
+      if (newest.has(sent))
         throw new BadChatRequest('invalid_image', '', `Invalid image ${number + 1} of the last message: ${REASONS[result]}.`);
       ignored.push('images');
       content = content.slice(0, at) + noteFor('An image') + content.slice(at);

@@ -1,4 +1,4 @@
-import { type ImageInput, IMAGES_FIX, newestUserMessage, noteFor } from '#contract/inference/chat-image.ts';
+import { type ImageInput, IMAGES_FIX, newestUserMessages, noteFor } from '#contract/inference/chat-image.ts';
 import type { ChatMessage } from '#contract/inference/generation.ts';
 
 import { BadImage, type Image, ImageReader, joinParts } from '../images.ts';
@@ -24,6 +24,8 @@ export interface Attachment {
 
 export type Part = string | Attachment;
 
+const hasText = (parts: readonly Part[]): boolean => parts.some((part) => typeof part === 'string' && /\S/.test(part));
+
 /** A message whose attachments have not been read yet. */
 export interface DraftMessage extends Omit<ChatMessage, 'content' | 'images'> {
   readonly parts: readonly Part[];
@@ -38,9 +40,10 @@ export interface Reading {
 /**
  * Reads from the last message backwards, so that the oldest images are left out of a conversation that exceeds the limits.
  *
- * @throws BadImage or BadChatRequest, only for an attachment of the `newestUserMessage`
+ * @param sent the conversation before `withPairedCalls`, which inserts results and turns others into messages of the user
+ * @throws BadImage or BadChatRequest, only for an attachment of the `newestUserMessages`
  */
-export function withAttachments(drafts: readonly DraftMessage[], { images, ignored }: Reading): ChatMessage[] {
+export function withAttachments(drafts: readonly DraftMessage[], { images, ignored }: Reading, sent = drafts): ChatMessage[] {
   const reader = new ImageReader();
   const leftOut = new Set<string>();
 
@@ -59,9 +62,14 @@ export function withAttachments(drafts: readonly DraftMessage[], { images, ignor
     return noteFor(part.what);
   }
 
-  const newest = drafts.length - 1 - newestUserMessage(drafts);
-  const messages = drafts.toReversed().map(({ role, parts, ...rest }, age): ChatMessage => {
-    return { role, ...joinParts(parts.map((part) => read(part, age === newest))), ...rest };
+  const newest = new Set(
+    Array.from(
+      newestUserMessages(sent, ({ parts }) => hasText(parts)),
+      ({ parts }) => parts,
+    ),
+  );
+  const messages = drafts.toReversed().map(({ role, parts, ...rest }): ChatMessage => {
+    return { role, ...joinParts(parts.map((part) => read(part, newest.has(parts)))), ...rest };
   });
   for (const field of leftOut) ignored.push(field);
   return messages.reverse();

@@ -82,37 +82,27 @@ export const SamplingFields = {
 
 type SamplingBody = { readonly [K in keyof typeof SamplingFields]?: z.output<(typeof SamplingFields)[K]> };
 
-function repetitionOf(body: SamplingBody, ignored: string[]): Pick<SamplingOptions, 'repetition'> {
+function repetitionOf(body: SamplingBody): Pick<SamplingOptions, 'repetition'> {
   // 1 changes nothing, and settings pages send 0 for "off".
   const [penalty, other = penalty] = [body.repeat_penalty, body.repetition_penalty].filter(
     (value) => value != null && value !== 0 && value !== 1,
   );
   if (penalty !== other) refuse('repetition_penalty', "conflicts with 'repeat_penalty'");
   const window = body.repeat_last_n ?? REPETITION_WINDOW;
-  if (penalty == null) {
-    if (body.repeat_last_n != null) ignored.push('repeat_last_n');
-    return {};
-  }
-  return window === 0 ? {} : { repetition: { penalty, window: withinLimit(window) } };
+  return penalty == null || window === 0 ? {} : { repetition: { penalty, window: withinLimit(window) } };
 }
 
-function withinLimit(tokens: number): number {
+export function withinLimit(tokens: number): number {
   return tokens < 0 ? NO_TOKEN_LIMIT : Math.min(tokens, NO_TOKEN_LIMIT);
 }
 
 /**
- * @param ignored receives the fields that have no effect
  * @param randomSeed gives the seed, 0 to 2^32 - 1, of a request that has none
  * @param logprobs alternatives to report with each token; undefined: no log-probabilities
  */
 export function samplingOf(
   body: SamplingBody,
-  {
-    maxTokens,
-    logprobs,
-    randomSeed,
-    ignored,
-  }: { ignored: string[]; maxTokens: number; logprobs: number | undefined; randomSeed: () => number },
+  { maxTokens, logprobs, randomSeed }: { maxTokens: number; logprobs: number | undefined; randomSeed: () => number },
 ): SamplingOptions {
   const temperature = body.temperature ?? 1;
   const bias = Object.entries(body.logit_bias ?? {}).map(([token, value]) => ({ token: Number(token), bias: value }));
@@ -128,7 +118,7 @@ export function samplingOf(
     ...(body.min_p == null || body.min_p === 0 ? {} : { minP: body.min_p }),
     ...(body.frequency_penalty == null || body.frequency_penalty === 0 ? {} : { frequencyPenalty: body.frequency_penalty }),
     ...(body.presence_penalty == null || body.presence_penalty === 0 ? {} : { presencePenalty: body.presence_penalty }),
-    ...repetitionOf(body, ignored),
+    ...repetitionOf(body),
     ...(bias.length === 0 ? {} : { logitBias: bias }),
     ...(logprobs === undefined ? {} : { logprobs }),
   };

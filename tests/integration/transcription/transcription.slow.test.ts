@@ -199,16 +199,25 @@ describe('files', () => {
     expect([language, segments[0].start > 40]).toEqual(['spanish', true]);
   });
 
-  it('takes the default track, or the next one with sound, and says if others remain', async () => {
+  it('takes the default track, or the next one with sound, and is refused if others remain', async () => {
     const inputs = ['-f', 'lavfi', '-i', `${MELODY}:d=4`, '-f', 'lavfi', '-i', 'anullsrc=duration=4', '-i', short.file];
     await ffmpeg(...inputs, '-map', '0', '-map', '2', '-disposition:a:0', '0', '-disposition:a:1', 'default', at('default.mkv'));
-    const { data, response } = await transcribe(at('default.mkv'), { response_format: 'text' }).withResponse();
+    await expect(transcribe(at('default.mkv'))).rejects.toMatchObject(refusal(400, 'file', /beside track 2.*partial/));
+    const { data, response } = await transcribe(at('default.mkv'), { response_format: 'text', partial: true }).withResponse();
     expect([data, response.headers.get('x-corpgrid-warning')]).toEqual([
       expect.stringMatching(/captain/i),
       expect.stringContaining('track 2'),
     ]);
     await ffmpeg(...inputs, '-map', '1', '-map', '2', at('second.mkv'));
     expect(await transcribe(at('second.mkv'))).toEqual({ text: expect.stringMatching(/captain/i), usage: expect.anything() });
+  });
+
+  it('takes an iPhone’s spatial audio for a copy of the stereo track', async () => {
+    await ffmpeg('-i', short.file, '-map', '0', '-map', '0', '-c:a', 'aac', at('spatial.mov'));
+    const file = readFileSync(at('spatial.mov'));
+    file.write('apac', file.lastIndexOf('stsd') + 16);
+    writeFileSync(at('spatial.mov'), file);
+    expect(await transcribe(at('spatial.mov'))).toEqual({ text: expect.stringMatching(/captain/i), usage: expect.anything() });
   });
 
   it.each([

@@ -14,6 +14,7 @@ import {
   textWithin,
   TokenLimit,
 } from '#gateway/inference/request/schema-parts.ts';
+import { OF_OTHER_APIS } from '#gateway/inference/request/refused-fields.ts';
 
 import { Verbosity } from '../answer-format.ts';
 import { BadChatRequest, refuse } from '../errors.ts';
@@ -89,10 +90,10 @@ export const Body = z.strictObject({
 });
 type Body = z.infer<typeof Body>;
 const parseBody = bodyParser(Body, {
+  ...OF_OTHER_APIS,
   prompt: ["This grid does not store prompts: send the text as 'instructions'."],
   previous_input_messages: ["Use 'input'."],
   max_tokens: ["Use 'max_output_tokens'."],
-  chat_template_kwargs: ['Send the request to /v1/chat/completions.'],
   'reasoning.mode': ["Use 'reasoning.effort'.", ['standard']],
   'reasoning.generate_summary': ["Use 'reasoning.summary'."],
 });

@@ -1,7 +1,7 @@
 import { expect, it, vi } from 'vitest';
 
 import { PoolService } from '#actors/services/pools/pool-service.ts';
-import { calledModel } from '#actors/job/retry/called-models.ts';
+import { calledModel, MISSING_MODEL } from '#actors/job/retry/called-models.ts';
 import { DEFAULT_SETTINGS } from '#contract/inference/model-settings.ts';
 import { whyNotReused } from '#actors/job/advice/explain-reuse.ts';
 import type { AttemptSpec } from '#contract/agent/agent-link.ts';
@@ -222,6 +222,13 @@ for (const [what, model, settings, ran] of [
 
 scenario('the cache takes no result of a job whose models are unknown', async (grid) => {
   expect((await (await afterCallingModel(grid)).run('1-1')).ran).toEqual(['1']);
+});
+
+scenario('the cache takes no result of a job that has missed a model', async (grid) => {
+  const { id, run, record } = await afterCallingModel(grid);
+  await record();
+  await grid.store.addCalledModels(id, [MISSING_MODEL]);
+  expect((await run('1-1')).ran).toEqual(['1']);
 });
 
 scenario('a retry keeps the answers of a model with other settings, but not those of a replaced one', async (grid) => {

@@ -7,6 +7,7 @@ import type { ModelsRef } from '#actors/model-pool/model-pool.protocol.ts';
 import { modelsActor } from '#actors/model-pool/models.actor.ts';
 import type { Services } from '#actors/services.ts';
 import type { GgufHeader } from '#contract/gguf/gguf-header.ts';
+import { UPSTREAM_SIZE } from '#contract/inference/models.ts';
 import { defineActor, type Handlers } from '#runtime/actor/actor.ts';
 import { createMemoryStore } from '#tests/support/memory-store/memory-store.ts';
 import type { StoredModelRow } from '#store/stored-models.ts';
@@ -29,7 +30,7 @@ interface Scene {
   /** Bytes and layers of each load. */
   readonly needed: [bytes: number, layers: number | undefined][];
   /** Starts a session with a file called x. Returns a function that ends it. */
-  readonly connect: (device: string, sha256: string, need?: Partial<ModelNeed>) => Promise<() => Promise<void>>;
+  readonly connect: (device: string, sha256: string, need?: Partial<ModelNeed & { size: number }>) => Promise<() => Promise<void>>;
   /** The names, each with the first letter of its file's hash. */
   readonly names: () => Promise<string[]>;
 }
@@ -120,6 +121,33 @@ describe('the name of a model', () => {
       await leave();
       await connect('two', NEW);
       expect(await names()).toEqual(['x a', `x@${NEW.slice(0, 8)} b`]);
+    });
+  });
+
+  it('is ambiguous while devices offer different files, unless the grid stores one', async () => {
+    await withSystem(async (stage) => {
+      const { models, connect } = await setUp(stage);
+      const fixedNameOf = async (name: string): Promise<string | undefined> => (await models.find(name, ASK))?.fixedName;
+      const hashed = `x@${OLD.slice(0, 8)}`;
+      await connect('one', OLD);
+      const leave = await connect('two', NEW);
+      expect([await fixedNameOf('x'), await fixedNameOf(hashed)]).toEqual([hashed, undefined]);
+      await leave();
+      expect(await fixedNameOf('x')).toBeUndefined();
+      await connect('two', NEW);
+      models.stored(stored(OLD));
+      expect(await fixedNameOf('x')).toBeUndefined();
+    });
+  });
+
+  it('stays, as an ambiguous one, if the first of two upstreams has gone', async () => {
+    await withSystem(async (stage) => {
+      const { models, connect, names } = await setUp(stage);
+      const leave = await connect('one', OLD, { size: UPSTREAM_SIZE });
+      await connect('two', NEW, { size: UPSTREAM_SIZE });
+      await leave();
+      await stage.host.advance(3_600_000);
+      expect([await names(), (await models.find('x', ASK))?.fixedName]).toEqual([['x b'], `x@${NEW.slice(0, 8)}`]);
     });
   });
 

@@ -27,6 +27,7 @@ describe.each([CHAT, RESPONSES, MESSAGES])('a conversation in the $name API', (a
 
   it.each([
     ['a user’s message', []],
+    ['a message without text before the question', [user('What is the total?')]],
     ['a message before a system message', [{ role: 'system', content: 'Be brief.' }]],
     ['a message before the beginning of the reply', [REPLY]],
   ])('is refused for an attachment that the model cannot read in %s', (_title, after) => {
@@ -39,6 +40,11 @@ describe.each([CHAT, RESPONSES, MESSAGES])('a conversation in the $name API', (a
   it('has a note for an attachment that an agent sends as the user’s after a tool’s result', () => {
     const { request } = api.parse([user('Go.'), api.call('c'), api.result('c', 'Read.'), user([api.pdf])]);
     expect(request.messages?.at(-1)).toEqual(note('user'));
+  });
+
+  it('is refused for an attachment of a user who has interrupted a call, and not for that of a result without a call', () => {
+    expect(() => api.parse([user('Go.'), api.call('c'), user([api.pdf])])).toThrow('send its content as text');
+    expect(api.parse([user('Go.'), REPLY, api.result('gone', [api.pdf])]).request.messages?.at(-1)).toEqual(note('user'));
   });
 
   it.each(Object.entries(HISTORIES))('keeps every text of %s', (_title, history) => {
@@ -144,6 +150,17 @@ describe.each([CHAT, RESPONSES, MESSAGES])('a conversation in the $name API', (a
   });
 });
 
+it('a chat may have images in Ollama’s field, and what another provider’s model has generated', () => {
+  const asked = { ...user('Look.'), images: [PICTURE.replace(/^data:.*,/, '')] };
+  const history = [asked, { ...REPLY, images: [{}], audio: { id: 'a' } }, user('Why?')];
+  expect(CHAT.parse(history)).toMatchObject({
+    request: { messages: [{ images: [{}] }, REPLY, {}] },
+    ignored: ['messages[].images', 'messages[].audio'],
+  });
+  expect(messagesOf(CHAT.parse(history, 'text only'))[0]).toEqual(note('user'));
+  expect(() => CHAT.parse([asked], 'text only')).toThrow('messages[0].images[0]');
+});
+
 it("a Responses conversation may have another provider's items", () => {
   const types = ['local_shell_call', 'mcp_call', 'code_interpreter_call', 'something_new'];
   const refusal = { role: 'assistant', id: 'x'.repeat(500), content: [{ type: 'refusal', refusal: 'No.' }] };
@@ -171,7 +188,7 @@ it('a Messages conversation may have blocks and files that only Anthropic can re
 });
 
 it.each([CHAT, RESPONSES, MESSAGES])('$name: a refused image does not refuse the user’s next message', (api) => {
-  const first = { role: 'user', content: [api.image(REMOTE)] };
+  const first = { role: 'user', content: [api.image(REMOTE), { type: api === RESPONSES ? 'input_text' : 'text', text: 'Look.' }] };
   expect(() => api.parse([first])).toThrow();
   expect(JSON.stringify(api.parse([first, { role: 'user', content: 'never mind' }]).request.messages)).toMatch(NOTE);
 });

@@ -50,6 +50,9 @@ const VLLM_POOLING =
   'user truncate_prompt_tokens padding truncation_side request_id priority mm_processor_kwargs cache_salt use_activation';
 const VLLM_AUDIO = `hotwords stream_include_usage stream_continuous_usage_stats vllm_xargs to_language use_beam_search n length_penalty
   watermarking top_p top_k min_p seed frequency_penalty repetition_penalty presence_penalty max_completion_tokens`;
+/** Those of Cohere, Voyage, Jina and text-embeddings-inference. */
+const PROVIDERS =
+  'instruction activation input_type task prompt_name output_dimension output_dtype embedding_type normalized late_chunking';
 /** What llama-server 0.9 reads of a completion request. */
 const LLAMA_CPP = `adaptive_decay adaptive_target backend_sampling cache_prompt dry_allowed_length dry_base dry_multiplier dry_penalty_last_n
   dry_sequence_breakers dynatemp_exponent dynatemp_range grammar grammar_lazy grammar_triggers id_slot json_schema lora max_completion_tokens
@@ -108,12 +111,16 @@ const BESIDE: Record<string, Body> = {
   truncation_side: { truncate: true },
 };
 
+/** Without effect in an API that refuses what they depend on. */
+const NEEDS_OTHERS = new Set(words('top_logprobs repeat_last_n modalities add_special_tokens'));
+
 interface Endpoint {
   readonly name: string;
   readonly fields: readonly string[];
   readonly parse: (body: Body) => object;
   readonly base: Body;
   readonly values?: Body;
+  readonly beside?: typeof BESIDE;
 }
 
 const seed = (): number => 1;
@@ -145,18 +152,21 @@ const ENDPOINTS: Endpoint[] = [
       const { chat, echo: _echo, ...rest } = parseResponsesRequest(body, seed, kept as never);
       return { ...chat, ...rest };
     },
+    beside: { ...BESIDE, top_logprobs: {} },
     base: { input: 'hi', tools: [{ type: 'function', name: 'g' }] },
     values: { tools: [{ type: 'function', ...FUNCTION }], format: FORMAT, include: ['message.output_text.logprobs'], truncation: 'auto', previous_response_id: 'r' }, // prettier-ignore
   },
   {
     name: '/v1/embeddings',
-    fields: [...openAi('embeddings', 'EmbeddingCreateParams'), ...words(`${VLLM_POOLING} add_special_tokens messages embed_dtype endianness embd_normalize`)], // prettier-ignore
+    fields: [...openAi('embeddings', 'EmbeddingCreateParams'), ...words(`${VLLM_POOLING} ${PROVIDERS} add_special_tokens messages embed_dtype endianness embd_normalize`)], // prettier-ignore
     parse: parseEmbeddingRequest,
     base: { input: 'hi' },
   },
   {
     name: '/v1/rerank',
-    fields: words(`${VLLM_POOLING} query documents top_n max_tokens_per_query max_tokens_per_doc instruction chat_template_kwargs`),
+    fields: words(
+      `${VLLM_POOLING} query documents top_n max_tokens_per_query max_tokens_per_doc rank_fields instruction chat_template_kwargs`,
+    ),
     parse: parseRerankRequest,
     base: { query: 'hi', documents: ['a'] },
   },
@@ -203,11 +213,11 @@ const ENDPOINTS: Endpoint[] = [
 const [, listed = ''] = /^### Harmless fields$([^]*?)^#/m.exec(read('docs/reference/openai-api.md')) ?? [];
 const HARMLESS = new Set(listed.split('\n').flatMap((line) => Array.from(line.split(' | ')[0]?.matchAll(/`([^`]+)`/g) ?? [], ([, name]) => name))); // prettier-ignore
 
-function outcomeOf({ parse, base, values }: Endpoint, field: string): 'effect' | 'error' | 'none' {
+function outcomeOf({ parse, base, values, beside = BESIDE }: Endpoint, field: string): 'effect' | 'error' | 'none' {
   const [outer = '', inner] = field.split('.');
   const name = inner ?? outer;
   const value = values?.[name] ?? VALUES[name] ?? 3;
-  const without = { model: 'm', ...base, ...BESIDE[field] } as Body;
+  const without = { model: 'm', ...base, ...beside[field] } as Body;
   const meaningOf = (body: Body): object => ({ ...parse(body), ignored: [] });
   const before = meaningOf(without);
   try {
@@ -226,6 +236,15 @@ describe.each(ENDPOINTS)('$name', (endpoint) => {
     const dropped = endpoint.fields.filter((field) => outcomeOf(endpoint, field) === 'none');
     expect(dropped.filter((field) => !HARMLESS.has(field.replace(/^options\./, '')))).toEqual([]);
   });
+});
+
+it.each(['/v1/chat/completions', '/v1/responses', '/v1/messages'])('%s drops no field that the chat API defines', (name) => {
+  const [chat] = ENDPOINTS;
+  const endpoint = ENDPOINTS.find((each) => each.name === name) as Endpoint;
+  const fields = [...(chat?.fields ?? []), ...words('system instructions max_output_tokens stop_sequences options.num_predict')];
+  const dropped = fields.filter((field) => !endpoint.fields.includes(field) && !HARMLESS.has(field) && !NEEDS_OTHERS.has(field));
+  const own = { ...endpoint, values: {} };
+  expect(dropped.filter((field) => (name.includes('chat') || !field.includes('.')) && outcomeOf(own, field) === 'none')).toEqual([]);
 });
 
 describe('a refused field', () => {

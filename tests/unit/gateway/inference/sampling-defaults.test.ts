@@ -2,7 +2,7 @@ import { describe, expect, it } from 'vitest';
 
 import type { SamplingDefaults } from '#contract/inference/model-settings.ts';
 import { parseChatRequest } from '#gateway/dialects/openai/schema.ts';
-import { defaultsFor, withDefaults } from '#gateway/inference/sampling-defaults.ts';
+import { defaultsFor, withDefaults, withPenaltyWindow } from '#gateway/inference/sampling-defaults.ts';
 
 const samplingOf = (fields: object) =>
   parseChatRequest({ model: 'm', messages: [{ role: 'user', content: 'hi' }], ...fields }, () => 1).request.sampling;
@@ -27,6 +27,14 @@ describe('the sampling defaults of a model', () => {
 
   it('turn off the top-k that a dialect has by default', () => {
     expect(withDefaults(samplingOf({ top_k: 40 }), { topK: 0 })).toStrictEqual(samplingOf({}));
+  });
+
+  it('get the request’s window, as any penalty does', () => {
+    const windowed = (fields: object, defaults = {}) => withPenaltyWindow(applied(fields, defaults), fields);
+    expect(windowed({ repeat_last_n: 8 }, { repetitionPenalty: 1.1 }).repetition).toEqual({ penalty: 1.1, window: 8 });
+    expect(windowed({ repeat_last_n: 8, frequency_penalty: 1 }).repetition).toEqual({ penalty: 1, window: 8 });
+    expect(windowed({ repeat_last_n: 0, frequency_penalty: 1 }, { repetitionPenalty: 1.1 })).toStrictEqual(samplingOf({}));
+    expect(windowed({ repeat_last_n: 8 })).toStrictEqual(samplingOf({}));
   });
 
   it('know both names of the repetition penalty', () => {

@@ -6,6 +6,7 @@ import { openReply } from '#gateway/inference/reply.ts';
 import { schemaViolation } from '#gateway/inference/schema-violation.ts';
 
 const UNIQUE = { type: 'array', uniqueItems: true };
+const DIGITS = { type: 'grammar', grammar: { syntax: 'regex', definition: String.raw`\d+` } };
 const formatOf = (schema: object): object => ({ response_format: { type: 'json_schema', json_schema: { schema } } });
 const toolOf = (strict: boolean): object => ({
   tools: [{ type: 'function', function: { name: 'f', strict, parameters: { type: 'object', properties: { v: { type: 'integer' } } } } }],
@@ -29,6 +30,10 @@ it.each([
   ["reply violates its schema ('uniqueItems' at #)", formatOf(UNIQUE), '[1, 1]'],
   ["'uniqueItems'", formatOf(UNIQUE), '<think>Hm.</think>\n\n[1, 1]'],
   ['not JSON', formatOf(UNIQUE), 'Two.'],
+  ['not JSON', { ...formatOf(UNIQUE), stop: [','] }, '[1'],
+  ["'pattern' cannot be checked", formatOf({ pattern: '(' }), '"a"'],
+  ['its references', formatOf({ items: { $ref: 'other.json' } }), '[1]'],
+  ["'pattern' at #/input", { tools: [{ type: 'custom', custom: { name: 'f', format: DIGITS } }] }, call('{"input": "1a"}')],
   ["strict tool f violates its schema ('type' at #/v)", toolOf(true), call('{"v": "a"}')],
 ])('a finished reply fails with %s', async (reason, fields, text) => expect(await outcomeOf(fields, text)).toContain(reason));
 
@@ -36,7 +41,6 @@ it.each([
   ['fits', formatOf(UNIQUE), '<think>[1, 1]</think>\n\n[1, 2]', 'stop'],
   ['has reached its limit', formatOf(UNIQUE), '[1, 1', 'length'],
   ['has ended inside its reasoning', formatOf(UNIQUE), '<think>Hm', 'stop'],
-  ['was cut by a stop string', { ...formatOf(UNIQUE), stop: [','] }, '[1', 'stop'],
   ['calls a tool in place of an answer', { ...formatOf(UNIQUE), ...toolOf(true) }, call('{"v": 1}'), 'stop'],
   ['has invalid arguments for a tool that is not strict', toolOf(false), call('{"v": "a"}'), 'stop'],
 ] as const)('a reply that %s passes', async (_title, fields, text, finish) => expect(await outcomeOf(fields, text, finish)).toBe('ok'));
@@ -63,11 +67,17 @@ it.each([
   [{ items: [{ type: 'string' }], additionalItems: false }, ['a'], ['a', 1]],
   [{ uniqueItems: true }, [1, 2], [1, 1]],
   [{ pattern: String.raw`^a\_$` }, 'a_', 'a'],
-  [{ pattern: '(', maxLength: 1 }, 'a', 'ab'],
-  [{ minimum: 0, exclusiveMinimum: true }, 0.5, -1],
+  [{ pattern: '(?i)^(?P<word>[a-z]+)$' }, 'Ab', '1'],
+  [{ pattern: String.raw`\A\p{L}\-[a\-c]\\A\Z` }, 'é--\\A', 'é-b\\A'],
+  [{ pattern: String.raw`^[\w-.]+{$` }, 'a-{', 'a'],
+  [{ items: { $ref: 'Age' }, $defs: { a: { $id: 'Age', type: 'integer' }, b: { $id: 'Age' } } }, [1], ['a']],
+  [{ items: { $ref: '#age' }, $defs: { a: { $anchor: 'age', type: 'integer' } } }, [1], ['a']],
+  [{ type: 'string', enum: ['a'], nullable: true }, null, 'b'],
+  [{ exclusiveMaximum: 2 ** 63 }, 2 ** 63 - 1, 2 ** 64],
+  [{ minimum: 0, exclusiveMinimum: true }, 0.5, 0],
   [{ $schema: 'http://json-schema.org/draft-06/schema#', type: 'string' }, 'a', 1],
   [{ properties: { a: { $id: 'same', required: true }, b: { $id: 'same', type: 'null' } } }, { a: {} }, { b: 1 }],
-  [{ properties: { a: { $ref: 'other.json' }, $id: { type: 'null' } } }, { a: 1 }, { $id: 1 }],
+  [{ properties: { a: {}, $id: { type: 'null' } } }, { a: 1 }, { $id: 1 }],
   [{ required: null, properties: { a: { maximum: null }, b: { const: null } } }, { a: 5, b: null }, { b: 0 }],
   [{ const: { required: true } }, { required: true }, {}],
   [{ enum: [{ $id: 'a' }] }, { $id: 'a' }, {}],

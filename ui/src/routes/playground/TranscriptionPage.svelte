@@ -143,7 +143,7 @@
         <SelectField label="Language" options={LANGUAGE_OPTIONS} bind:value={settings.language} />
         <TextField label="Prompt" hint="Names and terms whose spelling the model should follow." rows={3} bind:value={settings.prompt} />
         <CheckField label="Translate into English" bind:checked={settings.translate} />
-        <CheckField label="Accept a partial recording" hint="Transcribes what remains of a file that is cut off." bind:checked={settings.partial} />
+        <CheckField label="Accept a partial recording" hint="Transcribes what remains of a file that is cut off, or one of several audio tracks." bind:checked={settings.partial} />
       </div>
     </Section>
   </div>

@@ -306,3 +306,25 @@ describe('the list of a llama-server', () => {
     expect(models.map(({ takesTokenTypes }) => takesTokenTypes)).toEqual([undefined, true]);
   });
 });
+
+describe('a hosted API', () => {
+  it('that refuses a default of the grid gets only the fields that were set', async () => {
+    const refusal = json({ error: { message: '`temperature` and `top_p` cannot both be specified' } }, 400);
+    const { ask, bodies } = await serverOf({}, { [CHAT]: by((body) => ('top_p' in body ? refusal : saying({ content: 'Yes.' }))) });
+    expect(await ask({ givenFields: ['temperature'] })).toMatchObject({ outcome: 'stop', text: 'Yes.' });
+    expect(bodies().at(-1)).toMatchObject({ temperature: 0 });
+    expect(await ask({ givenFields: ['temperature', 'topP'] })).toMatchObject({ message: expect.stringContaining('top_p') });
+  });
+
+  it.each([
+    [
+      { delta: { refusal: 'No.' }, finish_reason: 'stop' },
+      { outcome: 'stop', text: 'No.' },
+    ],
+    [{ delta: { content: 'Ye' }, finish_reason: 'model_length' }, { outcome: 'length' }],
+    [{ delta: { content: 'Ye' }, finish_reason: 'repetition' }, { outcome: 'length' }],
+  ])('does not make %j look like a whole answer', async (choice, end) => {
+    const { ask } = await serverOf({}, { [CHAT]: events([{ choices: [choice] }, '[DONE]']) });
+    expect(await ask({})).toMatchObject(end);
+  });
+});

@@ -31,7 +31,7 @@ describe('a field without effect', () => {
     [{ stream: true, stream_options: { continuous_usage_stats: true } }, ['stream_options.continuous_usage_stats']],
     [{ tools: [], tool_choice: 'auto', parallel_tool_calls: false }, ['tool_choice', 'parallel_tool_calls']],
     [{ tools: [{ type: 'web_search', search_context_size: 'low' }], tool_choice: 'none' }, ['tools[].type=web_search', 'tool_choice']],
-    [{ top_logprobs: 2, repeat_last_n: 10 }, ['top_logprobs', 'repeat_last_n']],
+    [{ top_logprobs: 2, options: { num_ctx: 9 } }, ['options.num_ctx', 'top_logprobs']],
     [{ max_tokens: 5, max_completion_tokens: -1 }, ['max_tokens']],
     [{ max_tokens: -1, stop: [''], repeat_penalty: 1, repetition_penalty: 0, unknown: null }, []],
     [{ constructor: 1, toString: {} }, ['constructor', 'toString']],
@@ -52,9 +52,17 @@ describe('a field without effect', () => {
     expect(ignored).toEqual(['tools[].function.title']);
   });
 
+  it.each(['system', 'user', 'assistant'])('is not the name of one of several speakers with the role %s', (role) => {
+    const { request, ignored } = chat({ messages: [...['Ann', 'Bob'].map((name) => ({ role, name, content: 'Yes.' })), user] });
+    expect([request.messages?.map(({ content }) => content).join('\n'), ignored]).toEqual([
+      expect.stringMatching(/^Ann:\s+Yes.\s+Bob:/),
+      [],
+    ]);
+  });
+
   it('is reported by the other endpoints too', () => {
     expect(parseCompletionRequest({ model: 'm', prompt: 'a', n_keep: 1 }, seed).ignored).toEqual(['n_keep']);
-    expect(parseEmbeddingRequest({ model: 'm', input: 'a', input_type: 'query' }).ignored).toEqual(['input_type']);
+    expect(parseEmbeddingRequest({ model: 'm', input: 'a', user: 'me' }).ignored).toEqual(['user']);
     expect(parseRerankRequest({ model: 'm', query: 'a', documents: [{ text: 'b', id: 1 }] }).ignored).toEqual(['documents[].id']);
     const input = [user, { type: 'web_search_call', id: 'ws_1' }, { type: 'reasoning', encrypted_content: 'gAAAA' }];
     const { ignored, chat: translated } = parseResponsesRequest({ model: 'm', input, truncation: 'auto', include: ['other'], a: 1 }, seed);
@@ -66,7 +74,7 @@ describe('a field without effect', () => {
     [{ grammar: 'root ::= "a"' }, 'grammar'],
     [{ guided_json: { type: 'object' } }, 'guided_json'],
     [{ continue_final_message: true }, 'continue_final_message'],
-    [{ messages: [user, { ...user, images: ['AAAA'] }] }, 'messages[1].images'],
+    [{ messages: [user, { role: 'system', content: '', images: ['AAAA'] }] }, 'messages[1].images'],
     [{ tools: [{ type: 'web_search' }], tool_choice: 'required' }, 'tool_choice'],
     [{ tools: [{ type: 'web_search' }] }, 'tools[0]'],
     [{ repeat_penalty: 1.1, repetition_penalty: 1.2 }, 'repetition_penalty'],

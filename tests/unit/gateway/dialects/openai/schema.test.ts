@@ -143,11 +143,10 @@ describe('a chat request', () => {
     const plain = parse({ ...minimal, messages: [answer, user] });
     expect(parse({ ...minimal, messages: [dumped, user] })).toEqual(plain);
     expect(parse({ ...minimal, messages: [{ ...dumped, annotations: [] }, user] })).toEqual(plain);
-    for (const output of [{ audio: { id: 'a' } }, { function_call: { name: 'f', arguments: '{}' } }])
-      expect(refusal({ ...minimal, messages: [{ ...answer, ...output }] })).toMatchObject({
-        code: 'unsupported_parameter',
-        param: `messages[0].${Object.keys(output)[0]}`,
-      });
+    expect(refusal({ ...minimal, messages: [{ ...answer, function_call: { name: 'f', arguments: '{}' } }] })).toMatchObject({
+      code: 'unsupported_parameter',
+      param: 'messages[0].function_call',
+    });
   });
 
   it('accepts the fields that LiteLLM adds to earlier responses', () => {
