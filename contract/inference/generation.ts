@@ -94,7 +94,7 @@ export const Resume = z.strictObject({
 export const MAX_TEMPLATE_ARGUMENTS = 100_000;
 
 /** The fields that an upstream may refuse or drop, so that it matters whether someone has asked for them. */
-export const GivenField = z.enum([...SamplingDefaults.keyof().options, 'seed', 'repetitionWindow', 'parallelCalls']);
+export const GivenField = z.enum([...SamplingDefaults.keyof().options, 'seed', 'repetitionWindow', 'parallelCalls', 'thinking']);
 export type GivenField = z.infer<typeof GivenField>;
 
 /** A request for one completion. It has exactly one of `messages` and `prompt`. */

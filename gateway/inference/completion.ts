@@ -82,7 +82,8 @@ async function parseForModel<Parsed extends WholeCompletion>(context: InferenceC
   function parse(call: EndpointCall, found: FoundModel | null, isFallback = false) {
     const fields = dialect.samplingField === undefined ? named : named?.[dialect.samplingField];
     const sampling = defaultsFor(fields, found?.settings?.sampling ?? {});
-    const givenFields = found?.model.size === UPSTREAM_SIZE && givenFieldsOf(fields, sampling);
+    const givenFields =
+      found?.model.size === UPSTREAM_SIZE && givenFieldsOf(fields, { ...sampling, thinking: found.settings?.effort ?? named?.['think'] });
     // The response names the model and not its alias, as a stream does that another coordinator resumes.
     const resolved = found === null || found.model.name === named?.model ? call : { ...call, body: { ...named, model: found.model.name } };
     const given = {
@@ -132,7 +133,7 @@ async function accept<Parsed extends WholeCompletion>(
   if (images.length > 0 && quorum > 1)
     throw new GridError('BAD_REQUEST', 'no engine can recompute a completion with images', { path: 'quorum', fix: 'leave out the quorum' });
   const { found, admitted } = await admitToModel(context, { ...call, body: prompt, images }, known ?? model, outputTokens);
-  const differences = serverDifferences(found, requests, call.body);
+  const differences = serverDifferences(found, requests);
   ignored.unshift(...differences.ignored);
   const schemaNotes = [...differences.schemaNotes, ...(completion.schemaNotes ?? [])];
   const choices = requests.length * n;

@@ -16,6 +16,7 @@ const FIELDS: Readonly<Record<GivenField, readonly string[]>> = {
   seed: ['seed'],
   repetitionWindow: ['repeat_last_n'],
   parallelCalls: ['parallel_tool_calls'],
+  thinking: ['reasoning_effort', 'reasoning', 'enable_thinking', 'thinking', 'think', 'chat_template_kwargs'],
 };
 const KEYS = SamplingDefaults.keyof().options;
 
@@ -24,7 +25,7 @@ function has(body: unknown, field: string): boolean {
 }
 
 /** The fields that the request body or the model's defaults set. */
-export function givenFieldsOf(body: unknown, defaults: SamplingDefaults): GivenField[] {
+export function givenFieldsOf(body: unknown, defaults: SamplingDefaults & { readonly thinking?: unknown }): GivenField[] {
   const { seed, tool_choice: choice } = Object(body) as Record<string, unknown>;
   return GivenField.options.filter((key) => {
     // The seed -1 means a random one.

@@ -15,13 +15,8 @@ import { hasLooseTools, mayCallTools } from './request/chat-request.ts';
  * tables have a row for every field, so a new field does not compile until it has one.
  */
 
-interface Asked extends GenerationRequest {
-  /** The client or an admin has set `thinking`, which is otherwise the default of the API. */
-  readonly setsReasoning: boolean;
-}
-
 /** Returns the name to report, or false. */
-type Doubt = (request: Asked, found: FoundModel) => string | false;
+type Doubt = (request: GenerationRequest, found: FoundModel) => string | false;
 /**
  * `enforced`: the agent applies the field itself, checks the result, or refuses it (`refuseUnsupported`).
  * `internal`: the field asks nothing of a server.
@@ -29,11 +24,11 @@ type Doubt = (request: Asked, found: FoundModel) => string | false;
 type Row = 'enforced' | 'internal' | Doubt | readonly Doubt[];
 
 /** @param ability null if no server is known to have it */
-function unless(ability: ServerAbility | null, name: string, isSet: (request: Asked) => boolean | undefined): Doubt {
+function unless(ability: ServerAbility | null, name: string, isSet: (request: GenerationRequest) => boolean | undefined): Doubt {
   return (request, found) => (ability === null || found[ability] !== true) && isSet(request) === true && name;
 }
 
-const isGiven = ({ givenFields }: Asked, field: GivenField): boolean => givenFields?.includes(field) === true;
+const isGiven = ({ givenFields }: GenerationRequest, field: GivenField): boolean => givenFields?.includes(field) === true;
 
 /** For a field that has no effect at temperature 0. */
 const ofDraws = (field: GivenField, name: string): Doubt =>
@@ -43,19 +38,19 @@ const ofPenalty = (field: 'frequencyPenalty' | 'presencePenalty' | 'repetition',
   unless('takesSampling', name, ({ sampling }) => sampling[field] !== undefined);
 
 /** Servers join two last messages of the assistant, continue one with calls, or resume its reasoning. */
-function hasUnusualEnd({ messages = [] }: Asked): boolean {
+function hasUnusualEnd({ messages = [] }: GenerationRequest): boolean {
   const last = messages.at(-1);
   if (last?.role !== 'assistant') return false;
   return messages.at(-2)?.role === 'assistant' || last.toolCalls !== undefined || (last.content === '' && Boolean(last.thoughts));
 }
 
 /** A server removes the syntax of calls and the empty line after reasoning, in which the built-in engine finds stop strings. */
-function mayMissStop(request: Asked): boolean {
+function mayMissStop(request: GenerationRequest): boolean {
   return request.sampling.stop.some((stop) => mayCallTools(request) || (request.thinking !== undefined && /^\s/.test(stop)));
 }
 
 /** A prompt has at most about as many tokens as bytes. */
-function mayExceedContext(request: Asked, found: FoundModel): string | false {
+function mayExceedContext(request: GenerationRequest, found: FoundModel): string | false {
   if (found.enforcesContext === true) return false;
   const text = typeof request.prompt === 'string' ? request.prompt : quotedText(request);
   return Buffer.byteLength(text) > (knownContext(found) ?? Infinity) && 'context';
@@ -115,7 +110,7 @@ const REQUEST: Record<keyof GenerationRequest, Row | readonly Row[]> = {
   jsonSchema: 'enforced',
   wholeSchema: 'internal',
   thinking: [
-    unless('stopsReasoning', 'reasoning_effort', ({ thinking, setsReasoning }) => setsReasoning && thinking === 'none'),
+    unless('stopsReasoning', 'reasoning_effort', (request) => isGiven(request, 'thinking') && request.thinking === 'none'),
     unless('takesTemplateVariables', 'reasoning_effort', ({ thinking = 'auto' }) => thinking !== 'auto' && thinking !== 'none'),
   ],
   // The agent counts the events of reasoning, which a server may join, or leave in the content.
@@ -137,29 +132,16 @@ const REQUEST: Record<keyof GenerationRequest, Row | readonly Row[]> = {
 
 const DOUBTS = [...Object.values(REQUEST), mayExceedContext].flat(2).filter((row) => typeof row === 'function');
 
-/** The names of `thinking` in the requests of all dialects. */
-const REASONING_FIELDS = ['reasoning_effort', 'reasoning', 'thinking', 'think', 'chat_template_kwargs'];
-
 function entriesOf({ variants }: FoundModel, names: readonly (string | false)[]): string[] {
   // No server reveals its weights or its pooling, so two that list one id may run different models.
   const all = new Set([...names, (variants?.upstreams ?? 0) > 1 && 'weights']);
   return [...all].flatMap((name) => (name === false ? [] : `unverified=${name}`));
 }
 
-/**
- * How a server's reply may differ from the built-in engine's, as entries of `x-corpgrid-ignored` and `x-corpgrid-schema`.
- *
- * @param body the request as the client has sent it
- */
-export function serverDifferences(
-  found: FoundModel,
-  requests: readonly GenerationRequest[],
-  body: unknown = {},
-): { ignored: string[]; schemaNotes: string[] } {
+/** How a server's reply may differ from the built-in engine's, as entries of `x-corpgrid-ignored` and `x-corpgrid-schema`. */
+export function serverDifferences(found: FoundModel, requests: readonly GenerationRequest[]): { ignored: string[]; schemaNotes: string[] } {
   if (found.model.size !== UPSTREAM_SIZE) return { ignored: [], schemaNotes: [] };
-  const setsReasoning =
-    found.settings?.effort !== undefined || REASONING_FIELDS.some((field) => Reflect.get(Object(body) as object, field) != null);
-  const names = requests.map((request) => ({ ...request, setsReasoning })).flatMap((asked) => DOUBTS.map((doubt) => doubt(asked, found)));
+  const names = requests.flatMap((request) => DOUBTS.map((doubt) => doubt(request, found)));
   return { ignored: entriesOf(found, names), schemaNotes: requests.some(hasLooseTools) ? ['unenforced=parameters'] : [] };
 }
 

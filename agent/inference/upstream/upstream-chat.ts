@@ -259,9 +259,9 @@ export async function completeByUpstream(
     const start = (request: GenerationRequest): ChunkStream => controlledChunks(request, send, levels);
     return relayCompletion(host, start, { ...completion, request: asked }, isLikeVllm(kind));
   }
-  // Some hosted models take only one of `temperature` and `top_p`, or neither, and their refusal names the field.
+  // Some hosted models take no effort, or not both `temperature` and `top_p`. Their refusal names the field.
   const end = await relay({}).catch((error: unknown) => {
-    if (kind !== 'other' || !(error instanceof ServedError) || error.status !== 400 || !/temperature|top_p/.test(error.message))
+    if (kind !== 'other' || !(error instanceof ServedError) || error.status !== 400 || !/temperature|top_p|effort/.test(error.message))
       throw error;
     return relay({ omitsDefaults: true });
   });

@@ -14,7 +14,7 @@ import { FEATURES, hasTokenizer, isLikeVllm, KINDS, type ServerKind } from './se
 export interface RequestForm extends GenerationRequest {
   /** The server gets `grammar` in place of the tools and the schema, of which it would enforce less. */
   readonly sendsGrammar?: true;
-  /** The server gets `temperature` and `top_p` only if someone has set them. */
+  /** The server gets `temperature`, `top_p` and the effort only if someone has set them. */
   readonly omitsDefaults?: true;
   /** The agent may end the reply before the server's final counts, so each event should have them. */
   readonly countsEachEvent?: true;
@@ -144,8 +144,9 @@ function messagesOf(messages: readonly ChatMessage[], kind: ServerKind): object[
   });
 }
 
-function templateFieldsOf(request: GenerationRequest, kind: ServerKind): object {
-  const { thinking = 'auto' } = request;
+function templateFieldsOf(request: RequestForm, kind: ServerKind): object {
+  const isDefault = request.thinking === 'none' && !isGiven(request, 'thinking');
+  const thinking = isDefault && request.omitsDefaults ? 'auto' : (request.thinking ?? 'auto');
   // Unknown servers may refuse template variables, and get them only when there is no effort to send.
   const switches = thinking === 'on' || kind !== 'other' ? thinkingParameters(thinking) : {};
   const variables = { ...switches, ...templateArgumentsOf(request) };

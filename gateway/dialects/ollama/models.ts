@@ -40,9 +40,16 @@ interface Listed {
 async function listed({ args: { models } }: InferenceContext, by: Principal): Promise<Listed[]> {
   const [names, all] = await Promise.all([models.names(undefined, ASK), models.list(undefined, SLOW_ASK)]);
   const reports = new Map(all.map((report) => [report.model.name, report]));
-  return withAliases(names, by).map(([name, found]) => {
+  const named = new Map(withAliases(names, by));
+  return Array.from(named, ([name, found]) => {
     const report = reports.get(found.model.name);
-    return { name: withTag(name), found, header: report?.stored?.header, replicas: report?.replicas ?? [] };
+    // If the name with the tag is another model's, only the name without it reaches this one.
+    return {
+      name: named.has(withTag(name)) ? name : withTag(name),
+      found,
+      header: report?.stored?.header,
+      replicas: report?.replicas ?? [],
+    };
   });
 }
 

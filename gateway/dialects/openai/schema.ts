@@ -80,6 +80,8 @@ export const Body = z.strictObject({
   parallel_tool_calls: optional(z.boolean()),
   response_format: optional(ResponseFormat),
   verbosity: Verbosity,
+  add_generation_prompt: optional(z.boolean()),
+  continue_final_message: optional(z.boolean()),
   // Ollama's, which clients send for its `num_ctx`.
   options: optional(z.strictObject({})),
   modalities: optional(z.array(z.literal('text')).max(1)),
@@ -210,6 +212,14 @@ function overriddenIn(body: Body): string[] {
   ];
 }
 
+/** vLLM's two switches may only confirm what the role of the last message decides. @throws BadChatRequest */
+function checkContinuation({ messages, add_generation_prompt: opens, continue_final_message: continues }: Body): void {
+  const isPrefill = messages.at(-1)?.role === 'assistant';
+  const why = "the grid continues the last message if it is the assistant's, and otherwise begins a new one";
+  if (opens === isPrefill) refuse('add_generation_prompt', why);
+  if (continues === !isPrefill) refuse('continue_final_message', why);
+}
+
 /** Characters in all messages together, far below what a link carries. */
 const MAX_PLAIN_CHARACTERS = 100_000;
 
@@ -242,6 +252,7 @@ function isPlain({ messages, tools, response_format: format, logit_bias: bias }:
 export function parseChatRequest(body: unknown, randomSeed: () => number, images: ImageInput = 'accepted'): ChatRequest {
   const { data, ignored } = parseBody(body);
   ignored.push(...overriddenIn(data));
+  checkContinuation(data);
   const streaming = streamOf(data, ignored);
   const thinking = thinkingOf(data, refuse);
   const { tools, choice } = toolsOf(data, ignored);

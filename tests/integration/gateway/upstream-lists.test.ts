@@ -94,6 +94,14 @@ it('servers on devices that may not run a model do not make its name ambiguous',
   for (const doubt of ['differentServers', 'fixedName']) expect(await report()).not.toHaveProperty(doubt);
 });
 
+it('Ollama’s list has different names for two models that differ only in the tag `latest`', async () => {
+  const scene = await startScene([answers]);
+  for (const id of [MODEL, `${MODEL}:latest`]) await scene.joinUpstream(OK, { id });
+  const { listed } = clientOf(scene);
+  const names = async () => ((await listed('/api/tags')) as { models: { name: string }[] }).models.map(({ name }) => name).sort();
+  await expect.poll(names, { timeout: 20_000 }).toEqual([MODEL, `${MODEL}:latest`]);
+});
+
 it('an offered model does not take the alias of another', async () => {
   const scene = await startScene([answers]);
   const { ask, configure } = clientOf(scene);

@@ -80,7 +80,7 @@ const TOOLS = [{ type: 'function', function: FUNCTION }];
 const VALUES: Body = {
   ...Object.fromEntries(words('model input prompt suffix system instructions query instruction user stop').map((name) => [name, 'other'])),
   ...Object.fromEntries(words('temperature top_p min_p frequency_penalty presence_penalty').map((name) => [name, 0.5])),
-  ...Object.fromEntries(words('stream logprobs echo think raw background').map((name) => [name, true])),
+  ...Object.fromEntries(words('stream logprobs echo think raw background continue_final_message').map((name) => [name, true])),
   ...Object.fromEntries(words('parallel_tool_calls store truncate add_generation_prompt skip_special_tokens').map((name) => [name, false])),
   messages: [{ role: 'user', content: 'other' }],
   logit_bias: { 5: 1 },
@@ -250,12 +250,19 @@ it.each(['/v1/chat/completions', '/v1/responses', '/v1/messages'])('%s drops no 
 describe('a refused field', () => {
   const chat = (fields: Body): readonly string[] => parseChatRequest({ model: 'm', messages: MESSAGES, ...fields }, seed).ignored;
 
+  it.each([true, false])('is not one that confirms whether the last message is continued (%s)', (continues) => {
+    const messages = continues ? [...MESSAGES, { role: 'assistant', content: 'Th' }] : MESSAGES;
+    expect(chat({ messages, add_generation_prompt: !continues, continue_final_message: continues })).toEqual([]);
+    expect(() => chat({ messages, add_generation_prompt: continues })).toThrow('add_generation_prompt');
+    expect(() => chat({ messages, continue_final_message: !continues })).toThrow('continue_final_message');
+  });
+
   it('is accepted with its neutral value', () => {
-    const neutral = { bad_words: [], mirostat: 0, typical_p: 1, top_n_sigma: -1, n_predict: -1, add_generation_prompt: true, ignore_eos: false }; // prettier-ignore
+    const neutral = { bad_words: [], mirostat: 0, typical_p: 1, top_n_sigma: -1, n_predict: -1, ignore_eos: false }; // prettier-ignore
     expect(chat({ ...neutral, web_search_options: null })).toEqual(Object.keys(neutral));
   });
 
-  it.each([{ web_search_options: {} }, { prompt_logprobs: 0 }, { add_generation_prompt: false }, { skip_special_tokens: false }])(
+  it.each([{ web_search_options: {} }, { prompt_logprobs: 0 }, { skip_special_tokens: false }])(
     'is refused if an empty value asks for something: %j',
     (fields) => expect(() => chat(fields)).toThrow(`'${Object.keys(fields).join()}' is not supported`),
   );

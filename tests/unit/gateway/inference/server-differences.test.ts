@@ -101,13 +101,13 @@ it('tools beside a schema are unverified on an unknown server, unless a call is 
 });
 
 it('a request against reasoning is unverified for a template without a switch', () => {
-  function entriesOf(hasThinkingSwitch: boolean, body: object): string[] {
+  function entriesOf(hasThinkingSwitch: boolean, givenFields: string[]): string[] {
     const template = { reasoning: {}, hasThinkingSwitch } as ServerTemplate;
     const found = { ...servedBy('llama-server'), ...termsOf('', { ...UNKNOWN_TRAITS, kind: 'llama-server', template }) } as FoundModel;
-    return serverDifferences(found, [{ sampling: { stop: [] }, thinking: 'none' } as GenerationRequest], body).ignored;
+    return ignoredOf(found, { thinking: 'none', givenFields });
   }
-  expect(entriesOf(false, { think: false })).toEqual(['unverified=reasoning_effort']);
-  expect([...entriesOf(true, { think: false }), ...entriesOf(false, {})]).toEqual([]);
+  expect(entriesOf(false, ['thinking'])).toEqual(['unverified=reasoning_effort']);
+  expect([...entriesOf(true, ['thinking']), ...entriesOf(false, [])]).toEqual([]);
 });
 
 it('a prompt that may exceed the listed context is unverified on an unknown server', () => {

@@ -316,6 +316,13 @@ describe('a hosted API', () => {
     expect(await ask({ givenFields: ['temperature', 'topP'] })).toMatchObject({ message: expect.stringContaining('top_p') });
   });
 
+  it('that knows no effort answers a request whose API has reasoning off by default', async () => {
+    const refusal = json({ error: { message: 'Unrecognized request argument supplied: reasoning_effort' } }, 400);
+    const { ask } = await serverOf({}, { [CHAT]: by((body) => ('reasoning_effort' in body ? refusal : saying({ content: 'Yes.' }))) });
+    expect(await ask({ thinking: 'none', givenFields: [] })).toMatchObject({ text: 'Yes.' });
+    expect(await ask({ thinking: 'none', givenFields: ['thinking'] })).toMatchObject({ message: expect.stringContaining('effort') });
+  });
+
   it.each([
     [
       { delta: { refusal: 'No.' }, finish_reason: 'stop' },

@@ -73,7 +73,6 @@ describe('a field without effect', () => {
   it.each<[object, string]>([
     [{ grammar: 'root ::= "a"' }, 'grammar'],
     [{ guided_json: { type: 'object' } }, 'guided_json'],
-    [{ continue_final_message: true }, 'continue_final_message'],
     [{ messages: [user, { role: 'system', content: '', images: ['AAAA'] }] }, 'messages[1].images'],
     [{ tools: [{ type: 'web_search' }], tool_choice: 'required' }, 'tool_choice'],
     [{ tools: [{ type: 'web_search' }] }, 'tools[0]'],
