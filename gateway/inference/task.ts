@@ -30,16 +30,19 @@ export function promptTask(request: GenerationRequest): ModelTask {
   return { kind: 'tokenize-prompt', request: { ...request, ...(messages && { messages }) } };
 }
 
-/** A request that leaves truncation to the model's setting. */
-const Undecided = z.object({ truncate: z.null().optional(), truncation: z.null().optional() });
+/** A request that leaves truncation to the model's setting. It may still name the side. */
+const Undecided = z
+  .object({ truncate: z.null(), truncation: z.null(), truncation_side: z.string().nullable(), truncation_direction: z.string().nullable() })
+  .partial()
+  .transform((body) => ((body.truncation_side ?? body.truncation_direction)?.toLowerCase() === 'left' ? 'start' : 'end'));
 
 /** @throws as `admitToModel` */
 export async function startTask(context: InferenceContext, call: EndpointCall, asked: Task): Promise<Whole> {
   const named = typeof asked.model === 'string' ? await requireModel(context, call.by, asked.model) : asked.model;
-  const truncates = named.settings?.truncate === true && Undecided.safeParse(call.body).success;
+  const side = named.settings?.truncate === true && Undecided.safeParse(call.body).data;
   const task: Task =
-    truncates && (asked.task.kind === 'embedding' || asked.task.kind === 'rerank')
-      ? { ...asked, task: { truncation: { side: 'end' }, ...asked.task } }
+    side && (asked.task.kind === 'embedding' || asked.task.kind === 'rerank')
+      ? { ...asked, task: { truncation: { side }, ...asked.task } }
       : asked;
   if (task.task.kind === 'embedding') checkServerKind(named, 'embeddings');
   const { found, admitted } = await admitToModel(context, call, named, 0);

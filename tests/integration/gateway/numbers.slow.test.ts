@@ -127,6 +127,10 @@ describe('reranking', () => {
     const refusal = { error: { message: expect.stringMatching(/"truncate": true.*--truncate on/) } };
     expect((await grid.corpgrid('models', 'set', model, '--truncate', 'on')).stdout).toContain('--truncate on');
     expect([await ask(), await ask({ truncate: false })]).toMatchObject([{ usage: { prompt_tokens: BERT_CONTEXT } }, refusal]);
+    const text = `${foxes(1_000)} sky`;
+    const left = { ...('input' in fields ? { input: text } : { documents: [text] }), truncation_side: 'left' };
+    const values = ({ data, results }: { data?: unknown; results?: unknown }): unknown => data ?? results;
+    expect(values(await ask(left))).toEqual(values(await ask({ ...left, truncate: true })));
     await grid.corpgrid('models', 'set', model, '--truncate', 'off');
     expect(await ask()).toMatchObject(refusal);
   });
