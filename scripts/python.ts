@@ -31,7 +31,7 @@ function run(command: string, ...args: string[]): void {
 }
 
 /** The machine's Python of the version for which the group's requirements were compiled, and otherwise conda-forge's. */
-function basePython(group: Group): string {
+export function basePython(group: Group): string {
   const [version, program] = PYTHONS[group];
   if (spawnSync(`python${version}`, ['--version']).status === 0) return `python${version}`;
   const folder = installProgram(program);

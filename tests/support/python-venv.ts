@@ -12,9 +12,9 @@ export interface Venv {
 }
 
 /** A new virtual environment in FOLDER/.venv, which has only pip. */
-export async function createVenv(folder: string): Promise<Venv> {
+export async function createVenv(folder: string, base = pythonWith('dev')): Promise<Venv> {
   const python = path.join(folder, '.venv', 'bin', 'python');
-  await promisify(execFile)(pythonWith('dev'), ['-m', 'venv', path.join(folder, '.venv')]);
+  await promisify(execFile)(base, ['-m', 'venv', path.join(folder, '.venv')]);
   const run: Venv['run'] = (args, env) =>
     promisify(execFile)(python, args, { cwd: folder, env: { ...process.env, PYTHONPATH: '', ...env } });
   return { python, run, install: (...args) => run(['-m', 'pip', 'install', '--quiet', ...args]) };

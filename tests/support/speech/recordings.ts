@@ -15,6 +15,7 @@ import { hubModel } from '#tests/support/hub-models.ts';
 import { madeOnce } from '#tests/support/made-once.ts';
 import { createVenv } from '#tests/support/python-venv.ts';
 
+import { basePython } from '../../../scripts/python.ts';
 import { sentences } from './sentences.ts';
 
 /** Synthesized speech, and the bare engine. The tools and each sentence are made once, in `.programs/speech/`. */
@@ -51,7 +52,8 @@ export async function ffmpeg(...args: string[]): Promise<void> {
 
 async function installPiper(folder: string): Promise<void> {
   await mkdir(folder);
-  await (await createVenv(folder)).install(PIPER);
+  // ONNX Runtime has no build for Python 3.15, so Piper gets the benchmarks' Python.
+  await (await createVenv(folder, basePython('bench'))).install(PIPER);
   for (const suffix of ['', '.json']) {
     const response = await fetch(`${process.env['HF_ENDPOINT'] || 'https://huggingface.co'}/${VOICE}${suffix}`);
     if (!response.ok) throw new Error(`the hub answered ${response.status} for ${VOICE}${suffix}`);
