@@ -244,6 +244,7 @@ export interface CommandChecks {
   /** As in `Capture`. */
   readonly hasUnsentInput: boolean;
   readonly inputType: '' | 'pipe' | 'file';
+  readonly inputBytes: number;
 }
 
 export interface TreeCommand {

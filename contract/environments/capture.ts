@@ -38,6 +38,8 @@ export const Capture = z.object({
   hasUnsentInput: z.literal(true).optional(),
   /** The type of the client's standard input, and so of a shard's. In place of an unsent input, it has NUL bytes. */
   inputType: z.enum(['pipe', 'file']).optional(),
+  /** The size of an unsent file. */
+  inputBytes: z.number().int().nonnegative().optional(),
   /** The absolute path of the working directory. */
   workdir: z.string().refine((path) => path.startsWith('/') && pathProblem(path.slice(1)) === null && !RESERVED_PATH.test(path)),
   /** For /etc/passwd. */
@@ -54,7 +56,7 @@ export const Capture = z.object({
 });
 export type Capture = z.infer<typeof Capture>;
 
-export const InputView = Capture.pick({ hasUnsentInput: true, inputType: true });
+export const InputView = Capture.pick({ hasUnsentInput: true, inputType: true, inputBytes: true });
 export type InputView = z.infer<typeof InputView>;
 
 /** Where a sandbox has the working directory, unless it is at the user's own path. */

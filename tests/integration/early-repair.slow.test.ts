@@ -129,7 +129,10 @@ it.for(['notes', 'results/notes'])('lets a wildcard find earlier downloads, besi
 
 it('sends a file to a command that first tests the size of its input', async () => {
   const { shell } = await home();
-  expect((await shell("corpgrid run -- sh -c '[ ! -s /dev/stdin ] || cat' < rate")).stdout).toBe('42\n');
+  for (const script of ['[ ! -s /dev/stdin ] || cat', 'cp /dev/stdin /tmp/a; cat /tmp/a', 'stat -L -c %s /dev/stdin'])
+    expect((await shell(`corpgrid run -- sh -c '${script}' < rate`)).stdout).toBe(
+      (await shell(`sh -c '${script}' < rate`.replaceAll('/tmp/', '~/'))).stdout,
+    );
 });
 
 it('ends at SIGTERM while it waits for the end of a pipe', async () => {
@@ -155,7 +158,9 @@ it('does not report success if --apply cannot delete a file that was not sent', 
 });
 
 it('runs a job twice that searches its project and cannot be repaired', async () => {
-  const { shell } = await home({ 'project/go.sh': 'find . -name "*.out" -size +0; echo 1 > a.out' });
+  const { shell } = await home({
+    'project/go.sh': 'find . -name "*.out" -size +0; [ -d results ] || mkdir results; echo 1 > results/a.out',
+  });
   await shell('corpgrid tenants set default --allow-host localhost:443');
   for (const flags of ['--allow-host localhost', '--allow-host localhost', '--local'])
     expect(await shell(`corpgrid run ${flags} --exclude rate -- sh go.sh`)).toMatchObject({ code: 0, stdout: '' });
@@ -166,6 +171,12 @@ it('withholds a secret behind a link of the project, and fails', async () => {
   const { shell } = await home(files);
   expect(await shell('corpgrid run -- sh go.sh')).toMatchObject({ code: 1, stdout: '', miss: expect.stringMatching(/Add --input .env$/) });
   expect(await shell('corpgrid run --input .env -- sh go.sh')).toMatchObject({ code: 0, stdout: files['app.env'] });
+});
+
+it('keeps the times of files that --apply only moves, or gives other permissions', async () => {
+  const { shell } = await home({ 'project/a.jpg': '1', 'project/b.jpg': '2', 'project/c.jpg': '3' });
+  const run = "corpgrid run --apply -- sh -c 'mv a.jpg d.jpg; chmod 600 b.jpg; echo 4 > c.jpg'";
+  expect((await shell(`touch -d 2021-05-01 *.jpg; ${run}; find *.jpg ! -newermt 2022-01-01`)).stdout).toBe('b.jpg\nd.jpg\n');
 });
 
 it('does not send its own log to a shard', async () => {

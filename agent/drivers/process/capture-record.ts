@@ -73,6 +73,7 @@ export function checksOf(borrowed: BorrowedSandbox): CommandChecks | undefined {
     ownPath,
     hasUnsentInput: view.hasUnsentInput === true,
     inputType: view.inputType ?? '',
+    inputBytes: view.inputBytes ?? 0,
   };
 }
 
@@ -179,12 +180,13 @@ export function checkedObservations(
       .slice(1, 2)
       .some((top) => !given.has(top) && existsSync(image + top));
   const counts = (location: string): boolean => namesOf(location, places, view).length > 0 && !isOfImage(location);
+  // The user's folder of that name may be hidden. If the command has made it, the paths in it count instead.
+  const results = `${places.work}/${DEFAULT_OUT}`;
+  const hasMadeResults = view.scope !== undefined && everything.some(({ kind, subject }) => kind === 'created' && subject === results);
   const observed = everything.flatMap((each): Observed[] => {
     const { kind, subject } = each;
     if (!PATH_KINDS.includes(kind)) return [each];
-    // The user's folder of that name may be hidden, so the paths in it count instead.
-    if (subject === `${places.work}/${DEFAULT_OUT}` && view.scope !== undefined && !given.has(subject))
-      return kind === 'created' ? [] : [kind === 'listed' ? { ...each, kind: 'missing' } : each];
+    if (subject === results && hasMadeResults) return kind === 'listed' ? [{ ...each, kind: 'missing' }] : [];
     const isBase = view.scope === 'user' && BASE_FOLDER.test(restIn(places.home, subject) ?? '') && !given.has(subject);
     if (!counts(subject) || (isBase && kind !== 'listed')) return [];
     return [isBase ? { ...each, kind: 'missing' } : each];

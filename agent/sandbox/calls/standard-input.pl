@@ -8,7 +8,7 @@ my ($input_file, $input_writer);
 
 # Returns the path of the input. The flags are those of `CommandChecks` in ../process-tree.ts.
 sub start_input {
-  my ($path, $is_unsent, $type) = @_;
+  my ($path, $is_unsent, $type, $size) = @_;
   ($unsent_input, $input_pipe, $input_file, $input_writer) = ();
   $is_unsent &&= !-s $path;
   return pipe_input($path, $is_unsent) if $type eq 'pipe';
@@ -18,8 +18,8 @@ sub start_input {
   my $descriptor = syscall $NUMBER->{memfd_create}, my $name = 'stdin', $SEALABLE_CLOEXEC;
   return $path if $descriptor < 0;
   open $input_file, '<&=', $descriptor or die "cannot open the input: $!\n";
-  # A program may test the size first. wc reads only a file of whole pages, and otherwise prints its size.
-  truncate $input_file, 65536 if $is_unsent && $type;
+  # A program may ask only for the size, and cp reads no holes.
+  if ($is_unsent && $size) { syswrite $input_file, "\0"; truncate $input_file, $size }
   fcntl $input_file, $F_ADD_SEALS, 0 + $ALL_SEALS or die "cannot seal the input: $!\n";
   utime 1, 1, $input_file;
   $unsent_input = $input_file if $is_unsent;

@@ -183,7 +183,8 @@ export class ShardChecker {
     // Locally too, the command would have replaced the file.
     if (kind === 'replaced' && stats.isFile()) return undefined;
     // A capture's trial has seen the earlier downloads, but nothing shows whether a plain job appends to one.
-    const isWritten = this.#origin.scope === undefined ? this.disk.isWrittenByCli(location) : this.disk.written.includes(location);
+    const isWritten =
+      this.#origin.scope === undefined ? this.disk.isWrittenByCli(location) : stats.isFile() && this.disk.written.includes(location);
     if ((kind === 'created' || kind === 'replaced') && isWritten) return undefined;
     if (kind !== 'unsent' && this.#isNew(stats)) return undefined;
     const isInHome = pathBelow(this.#home, location) !== null && pathBelow(this.#origin.root, location) === null;

@@ -19,7 +19,7 @@ import { appliedOf, rememberAppliedJob, rememberProducts } from '../sessions/app
 import { type AppliedChanges, applyChanges, applyFrom, type ApplyOptions, type ChangeSource } from '../sessions/apply-changes.ts';
 import { keepGroup } from '../sessions/keep-group.ts';
 import { ProjectFiles } from '../sessions/project-files.ts';
-import { isEditedSince, setTimes } from './applied-times.ts';
+import { isEditedSince, setTimes, timeOf } from './applied-times.ts';
 import { downloadedIn } from './downloaded-paths.ts';
 import { notFinalError, outputOpener, shardReportsOf } from './fetch-results.ts';
 import { isResultsFolder } from './is-results-folder.ts';
@@ -55,6 +55,7 @@ export async function applyJob(client: GridClient, job: JobSummary, folder: stri
   const stagedFiles: string[] = [];
   const modes = new Map<Item, number>();
   const links = new Map<string, Item>();
+  const keptTimes = new Map<string, number>();
   const local = new ProjectFiles(folder);
   const origin = recallOrigin(job.id);
   const outer = origin === undefined || job.isCaptured ? new Set<string>() : outerInputsOf(origin);
@@ -104,6 +105,11 @@ export async function applyJob(client: GridClient, job: JobSummary, folder: stri
           const mode = appliedMode(entry, inputAt(movedFrom ?? entry.path), join(folder, movedFrom ?? entry.path));
           if (mode !== undefined) modes.set(after, mode);
           if (mode !== undefined && movedFrom !== undefined && entry.type === 'file') chmodSync(entry.staged, mode);
+          // Neither mv nor chmod changes a file's time. Equal contents and modes mean that the command has touched it.
+          const given = inputAt(movedFrom ?? entry.path);
+          const isSame = entry.type === 'file' && entry.size > 0 && given?.type === 'file' && given.sha256 === entry.sha256;
+          if (isSame && (movedFrom !== undefined || modeOf(entry) !== inputModeOf(given)))
+            keptTimes.set(entry.path, timeOf(folder, movedFrom ?? entry.path));
           // A private file that takes the place of a deleted one, as after gzip, has that one's group.
           const origin = movedFrom ?? (entry.type === 'file' && (modeOf(entry) & 0o004) === 0 ? deleted[0] : undefined);
           const former = origin === undefined ? undefined : lstatSync(join(folder, origin), { throwIfNoEntry: false });
@@ -140,7 +146,7 @@ export async function applyJob(client: GridClient, job: JobSummary, folder: stri
       for (const { path } of made.filter((change) => isRewritten(change) && !touched.has(change.path)))
         if (isEditedSince(folder, path, packedAt)) refused.push({ path, reason: MADE_ALREADY });
       const inputPaths = [...inputs.values()].flatMap(({ paths }) => [...paths]);
-      setTimes(folder, leaves, inputPaths, packedAt);
+      setTimes(folder, leaves, inputPaths, packedAt, keptTimes);
       const added = outcome.changes.flatMap(({ path, action }) => (action === 'added' ? path.replace(/\/$/, '') : []));
       const paths = made.flatMap(({ path, after }) => (after === undefined ? [] : parentsOf(`${path}/`)));
       rememberProducts(folder, paths, new Set(added));

@@ -13,6 +13,8 @@ import type { JobFlags } from '#sdk/client/run-flags/job-flags.ts';
 /** How long a probe waits for the first data, and how long a socket may then pause. */
 const FIRST_DATA_MS = 2_000;
 const SOCKET_PAUSE_MS = 10_000;
+/** The list of a `while read` loop must not be part of the cache's key. wc reads a file of whole pages, instead of printing its size. */
+const CACHED_INPUT_BYTES = 65_536;
 const POLLIN = 0x1;
 const POLLHUP = 0x10;
 
@@ -32,7 +34,7 @@ export function standardInput(): AsyncIterable<Uint8Array> {
 }
 
 /** Describes the standard input to the job's shards. It reads nothing: the data may belong to a `while read` loop. */
-export function inputViewOf({ stdin, csv, jsonl, lines }: JobFlags): InputView {
+export function inputViewOf({ stdin, csv, jsonl, lines, cache }: JobFlags): InputView {
   const input = ifPossible(() => fstatSync(0));
   if (lines === '-' || jsonl !== undefined || input === undefined) return {};
   const rows = [csv, lines].map((name = '') => ifPossible(() => statSync(name)));
@@ -41,7 +43,8 @@ export function inputViewOf({ stdin, csv, jsonl, lines }: JobFlags): InputView {
   if (stdin === true) return { inputType };
   if (isChannel()) return { hasUnsentInput: true };
   if (!input.isFIFO() && !input.isFile()) return {};
-  return (input.isFile() ? input.size === 0 : hasPipeEnded()) ? { inputType } : { inputType, hasUnsentInput: true };
+  if (input.isFile() ? input.size === 0 : hasPipeEnded()) return { inputType };
+  return { inputType, hasUnsentInput: true, ...(input.isFile() && { inputBytes: cache === true ? CACHED_INPUT_BYTES : input.size }) };
 }
 
 /** Whether the input is what programs give a child whether or not they have anything to send. Only then is a shard's stand-in empty. */
