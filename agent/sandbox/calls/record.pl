@@ -128,8 +128,17 @@ sub forget_seen {
   $seen_bytes = 0;
 }
 
+# A new file needs its folder. The outermost missing one may be the user's, which was not sent.
+sub examine_folder_of {
+  my $path = shift;
+  my $missing;
+  $missing = $path while $path =~ s{/+[^/]+/*\z}{} && in_work($path) && !-e $path;
+  return defined $missing ? examine($missing, $CHECKS) : ();
+}
+
 sub check_creation {
   my $path = shift;
+  examine_folder_of($path);
   return if !%allowed || $path =~ $ignored || -e $path;
   return if is_allowed($path =~ s{[^/]+/*\z}{}r, $MAKE_REG);
   on_denied($path);

@@ -21,6 +21,7 @@ from local_grid import LocalGrid
 import corpgrid
 from corpgrid._detached import Collection
 from corpgrid._options import Options
+from corpgrid._worker.output import LIVE_BYTES
 
 pytestmark = [pytest.mark.timeout(120), pytest.mark.filterwarnings("error::UserWarning")]
 
@@ -163,7 +164,7 @@ def test_a_change_that_cannot_arrive_raises_unless_outputs_leaves_it_out() -> No
 
 
 def test_text_and_log_records_beyond_the_size_of_the_log_arrive(
-    capsys: pytest.CaptureFixture[str], caplog: pytest.LogCaptureFixture
+    capfd: pytest.CaptureFixture[str], caplog: pytest.LogCaptureFixture
 ) -> None:
     def work() -> None:
         print("é" * 2**20)
@@ -173,10 +174,40 @@ def test_text_and_log_records_beyond_the_size_of_the_log_arrive(
             logging.getLogger("study").exception("fold %d", 7, extra={"score": 0.5})
 
     assert run(work) is None
-    assert capsys.readouterr().out == "é" * 2**20 + "\n"
+    held, logged = capfd.readouterr()  # The local grid's log is its stderr.
+    assert logged + held == "é" * 2**20 + "\n"
     (record,) = caplog.records
     assert (record.name, record.getMessage(), record.score) == ("study", "fold 7", 0.5)
     assert record.exc_text.endswith("KeyError: 'k'")
+
+
+def test_what_a_subprocess_prints_beyond_the_size_of_the_log_arrives(capfd: pytest.CaptureFixture[str]) -> None:
+    assert run(os.system, "seq 300000") == 0
+    held, logged = capfd.readouterr()
+    assert 0 < len(logged) <= LIVE_BYTES
+    assert logged + held == "".join(f"{number + 1}\n" for number in range(300_000))
+
+
+def test_empty_folders_and_the_right_to_execute_arrive_and_a_link_to_a_folder_raises() -> None:
+    assert run(os.system, "mkdir -p a/empty .hidden; echo true > a/tool; chmod +x a/tool; echo > a/text") == 0
+    assert sorted(map(str, Path().rglob("*"))) == ["a", "a/empty", "a/text", "a/tool"]
+    assert [os.access(name, os.X_OK) for name in ("a/tool", "a/text")] == [True, False]
+    assert run(os.mkdir, "a/empty/inner") is None
+    assert Path("a/empty/inner").is_dir()
+    assert "cannot arrive here: latest" in str(run(os.symlink, ".", "latest"))
+
+
+def test_a_file_that_changes_while_calls_are_unfinished_arrives(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("corpgrid._preparation.Session._is_due", lambda *_: False)
+    write({"a": "old"})
+    with corpgrid.Executor(1, files="a", outputs="a") as executor:
+        executor.submit(abs, gate := Future[int]())
+        try:
+            assert executor.submit(read_or_default, "a").result() == "old"
+            write({"a": "newer"})
+            assert executor.submit(read_or_default, "a").result() == "newer"
+        finally:
+            gate.set_result(0)
 
 
 def test_pickles_are_not_collected_from_a_job_for_all_devices() -> None:

@@ -444,6 +444,35 @@ def test_a_changed_global_that_only_a_registered_function_reads_raises(tmp_path:
     assert run(tmp_path, script) == ["NOT_SENT", "b'!!'"]
 
 
+def test_a_callback_never_reads_an_outdated_global(tmp_path: Path) -> None:
+    script = """
+        import codecs
+        MARKS = ["?"]
+        def mark(): return MARKS[0]
+        def handle(error): return mark(), error.end
+        def encode(): return "é".encode("ascii", "mark")
+        codecs.register_error("mark", handle)
+        if __name__ == "__main__":
+            with grid() as pool:
+                for MARKS[0], function in (("?", encode), ("!", encode), ("?", mark), ("!", encode), ("#", encode)):
+                    call = pool.submit(function)
+                    print(call.exception().code if call.exception() else call.result())
+    """
+    assert run(tmp_path, script) == ["b'?'", "NOT_SENT", "?", "b'!'", "b'#'"]
+
+
+def test_a_module_that_was_edited_before_the_import_of_the_client_raises_until_it_is_reloaded(tmp_path: Path) -> None:
+    script = """
+        import importlib
+        for step in (id, id, importlib.reload):
+            step(own)
+            try: print(grid().submit(own.read).result())
+            except corpgrid.NotReproducibleError as error: print(error.fix[:17])
+    """
+    start = "import own, pathlib\npathlib.Path('own.py').write_text('def read(): return 22')" + START
+    assert run(tmp_path, script, "def read(): return 1", start=start) == ["Reload the module", "Reload the module", "22"]
+
+
 def test_a_guard_above_the_import_of_the_client_counts_too(tmp_path: Path) -> None:
     script = """
         import calendar, sqlite3

@@ -86,28 +86,28 @@ class Console:
         self._notes: Sequence[str] = ()
         self._estimate = Estimate("", 0.0)
         self._unfinished: dict[object, bytes] = {}
-        """The start of a character or a log record whose remainder is in the next entry of the log."""
+        """The start of a character or a log record whose remainder is in the next entry of the log, or comes with a result."""
         self._offsets: dict[object, int] = {}
 
     def log(self, entry: Mapping[str, Any]) -> None:
         key, data = (entry["shard"], entry["attempt"], entry["stream"]), base64.b64decode(entry["base64"])
         if (lost := entry.get("offset", 0) - self._offsets.pop(key, 0)) > 0:
-            self.note(f"the log lacks {lost:,} bytes that a subprocess or compiled code has printed; redirect them to a file")
+            self.note(f"the log lacks {lost:,} bytes that a worker has printed")
         self._offsets[key] = entry.get("offset", 0) + len(data)
         if len(self._offsets) > 10_000:
             del self._offsets[next(iter(self._offsets))]
-        self.show(entry["stream"], data, key)
+        self.show(entry["stream"], data, entry["shard"])
 
-    def show(self, stream: str, data: bytes, key: object) -> None:
+    def show(self, stream: str, data: bytes, shard: int) -> None:
         """Printed text goes to this process's stream, and log records go to its handlers."""
         self._erase()
-        data = self._unfinished.pop(key, b"") + data
+        data = self._unfinished.pop((shard, stream), b"") + data
         text, used = codecs.utf_8_decode(data, "replace", False)
         start = text.rfind(LOG_RECORD[0])
         if start >= 0 and "\n" not in text[start:] and LOG_RECORD.startswith(text[start : start + len(LOG_RECORD)]):
             text, used = text[:start], data.rindex(LOG_RECORD[0].encode())
         if used < len(data):
-            self._unfinished[key] = data[used:]
+            self._unfinished[shard, stream] = data[used:]
         for index, part in enumerate(re.split(f"({re.escape(LOG_RECORD)}.*\n)", text)):
             if part and not (index % 2 and _handle(part[1:])):
                 _write("stdout" if stream == "stdout" else "stderr", printable(part))

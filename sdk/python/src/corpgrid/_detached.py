@@ -130,7 +130,7 @@ class Collection:
             misses = self._missed.check(result, records, self._sent_at)
             for call, (record, miss) in enumerate(zip(records, misses, strict=True), first + 1):
                 value, raised = ending_of(record, self._options, device)
-                show_printed(record, self._console)
+                show_printed(record, self._console, shard)
                 self._missed.delivered(raised)
                 if miss is not None:
                     raised = with_cause(miss, raised)

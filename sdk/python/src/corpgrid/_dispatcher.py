@@ -312,6 +312,7 @@ class Dispatcher:
                 return
             del self._blocked[call]
             if not is_cancelled and error is None:
+                self._session.has_unexamined_files = True  # The call may read a file that an earlier one has replaced.
                 self._waiting.append(call)
                 return
         self._fail([call], None if isinstance(error, CancelledError) else error)
@@ -320,8 +321,12 @@ class Dispatcher:
         assert self._session is not None
         session, job = self._session, None
         try:
+            examined = len(self._waiting)
+            if session.catch_up():
+                self._is_outdated = True
             job = self._open_job(session)
             with self._lock:
+                later = [self._waiting.pop() for _ in range(len(self._waiting) - examined)]
                 first, batches = job.shards, list[list[Call]]()
                 while job is self._job and self._has_room() and len(batches) < _BATCHES_PER_APPEND and not self._is_spent(job):
                     batch, cancelled = self._batcher.take(self._waiting, 2 * session.workers)
@@ -332,6 +337,7 @@ class Dispatcher:
                             job.expect_kept()
                         job.batches[job.shards] = batch
                         job.shards += 1
+                self._waiting.extend(reversed(later))
                 is_awaited = self.unfinished - len(self._blocked) == len(batches) == 1 and self._batcher.is_short(batches[0][0])
                 if not is_awaited:
                     self._can_receive.notify()
@@ -528,7 +534,7 @@ class Dispatcher:
         for call, record, miss in calls:
             value, error, may_repeat = self._ending(record, device, kept)
             job.missed.delivered(error)
-            show_printed(record, self._console)
+            show_printed(record, self._console, result.get("stored_as", result["shard"]))
             if miss is REPEAT or (may_repeat and call.repeats < MAX_REPEATS):
                 # Each repetition for a file has more files, so they end.
                 call.repeats += miss is not REPEAT

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import pickle
-import warnings
 from collections.abc import Mapping
 from concurrent.futures import BrokenExecutor
 from typing import Any
@@ -97,11 +96,6 @@ class StartError(GridError, BrokenExecutor):
 
 class RemoteTraceback(Exception):
     """The `__cause__` of an exception that a call has raised: its traceback on the worker, as text."""
-
-
-def warn(text: str, category: type[Warning]) -> None:
-    """Without a line of source, because no single line of the program is the cause."""
-    warnings.warn_explicit(text, category, "<corpgrid>", 0, "corpgrid")
 
 
 def not_data(what: str) -> ResultError:

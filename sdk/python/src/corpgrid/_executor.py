@@ -40,6 +40,7 @@ from ._options import (
     systems_of,
     uses_of,
 )
+from ._pickler import sent_globals
 from ._pickling import Packed, pickle_whole
 from ._program.top import current_top
 from ._script_globals import PlainFunction
@@ -139,7 +140,7 @@ class Executor(concurrent.futures.Executor):
             copies=copies,
             watch=watch,
             pools=(pool,) if isinstance(pool, str) else tuple(pool or ()),
-            initializer=start and pickle_whole(start, INITIALIZER, current_top() if run_main else None),
+            initializer=start and pickle_whole(start, INITIALIZER, current_top(run_main, for_calls=False)),
             start=start,
             run_main=run_main,
             pickle_results=pickle_results,
@@ -177,7 +178,7 @@ class Executor(concurrent.futures.Executor):
         Raises a GridError if the grid cannot be used. The future has all other errors.
         """
         if is_dask_batch(fn):
-            return submit_batch(self.submit, self._dispatcher.session().packer.top, args[0])
+            return submit_batch(self.submit, current_top(self._options.run_main), args[0])
         future: Future[T] = Future(self._dispatcher.abort)
         try:
             self._add(self._pack_function(fn), _kind_of(fn), args, kwargs, future)
@@ -187,7 +188,7 @@ class Executor(concurrent.futures.Executor):
 
     def __call__(self, graph: Any, keys: Any, **options: Any) -> Any:
         """Computes a graph for Dask, as in `array.compute(scheduler=grid)`. Only the requested values are downloaded."""
-        top = self._dispatcher.session().packer.top
+        top = current_top(self._options.run_main)
         return compute_graph(self.with_options(keep=self._options.durable).submit, top, self._max_workers, graph, keys, **options)
 
     def with_options(self, *, retries: int | None = None, time_limit: float | None = None, keep: bool | None = None) -> Executor:
@@ -324,13 +325,16 @@ class Executor(concurrent.futures.Executor):
             raise RuntimeError("an executor cannot be used after a fork; create one in this process")
         session = self._dispatcher.session()
         last, plain = self._last_function
-        if last is not None and plain is not None and plain.is_still(fn):
+        indirect = [("__main__", name) for name in session.packer.top.indirect] if session.packer.top else []
+        if last is not None and plain is not None and not indirect and plain.is_still(fn):
             return last, self._dispatcher.settings(is_thorough)
         try:
-            packed = session.packer.pack(fn, "the function", takes_futures=True, also=session.initial_globals)
+            # A worker may have these from an earlier call.
+            also = *session.initial_globals, *filter(sent_globals.__contains__, indirect)
+            packed = session.packer.pack(fn, "the function", takes_futures=True, also=also)
         except UnpicklableError:
             # A global that only the initializer's code reads, such as a connection, stays as the worker has it.
-            packed = session.packer.pack(fn, "the function", takes_futures=True)
+            packed = session.packer.pack(fn, "the function", takes_futures=True, also=())
         # One object for equal functions, so that the waiting calls and their batch hold it once.
         if packed == last:
             packed = last
@@ -422,6 +426,9 @@ def _finish_at_exit() -> None:
                 dispatcher.abort()
             else:
                 dispatcher.close(wait=True)
+    for dispatcher in dispatchers:
+        if dispatcher.late_errors:
+            raise dispatcher.late_errors.pop()
 
 
 if hasattr(os, "register_at_fork"):

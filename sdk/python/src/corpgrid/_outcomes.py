@@ -86,11 +86,11 @@ def ending_of(record: Record, options: Options, device: str, kept: KeptOutput | 
         return None, error.with_traceback(None)
 
 
-def show_printed(record: Record, console: Console) -> None:
+def show_printed(record: Record, console: Console, shard: int) -> None:
     """Call it after the log was read, which has the earlier text."""
     with contextlib.suppress(ResultError, TypeError, ValueError):
         for descriptor, data in decode(record.printed) if record.printed else ():
-            console.show("stdout" if descriptor == 1 else "stderr", exact(data, bytes), descriptor == 1)
+            console.show("stdout" if descriptor == 1 else "stderr", exact(data, bytes), shard)
 
 
 def _unpickled(payload: bytes) -> Any:

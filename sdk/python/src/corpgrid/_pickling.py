@@ -97,6 +97,10 @@ def _dump(
     return Dump(pickler, len(values), stream, buffers)
 
 
+def _needs_script(dump: Dump, top: Top | None, also: Sequence[Key] | None) -> bool:
+    return bool(also or dump.pickler.needs() or dump.pickler.modules or (also is not None and top and top.indirect))
+
+
 def _with_script(
     dump: Dump,
     what: str,
@@ -104,10 +108,10 @@ def _with_script(
     top: Top | None,
     parts_of: Callable[[list[Piece]], Sequence[Part]],
     max_files: int = 0,
-    also: Sequence[Key] = (),
+    also: Sequence[Key] | None = None,
 ) -> Pickled:
-    """Adds the globals that the value needs, and those in `also`. `parts_of` decides how the pieces travel."""
-    needs = (*also, *dump.pickler.needs())
+    """Adds the globals that the value needs, and for the function of a call those in `also`. `parts_of` decides how pieces travel."""
+    needs = (*(also or ()), *dump.pickler.needs())
     groups = gather(needs, lambda values, keys, kind: _dump([values], what, roots, keys, kind=kind), top)
     pieces = [piece for each in (dump, *(each for _, each in groups)) if each for piece in (*each.stream, *each.buffers)]
     parts = parts_of(pieces)
@@ -117,7 +121,7 @@ def _with_script(
         return each.pickles, tuple(itertools.islice(remaining, len(each.stream))), tuple(itertools.islice(remaining, len(each.buffers)))
 
     stream = stream_of(dump)
-    if not needs and not dump.pickler.modules:
+    if not _needs_script(dump, top, also):
         return stream, None
     # A file with one piece is named by its hash.
     is_hashed = sum(len(piece) >= _SHARED_BYTES for piece in pieces) <= max_files
@@ -135,7 +139,7 @@ def _with_script(
     found = {each.key: each.alone.pickler for members, _ in groups for each in members}
     picklers = [dump.pickler, *found.values()]
     importable = tuple(filter(is_importable, sorted({module for each in picklers for module in each.modules})))
-    return stream, Script(sent, importable, deleted_globals(top), unsent_globals(picklers, found, top))
+    return stream, Script(sent, importable, deleted_globals(top), unsent_globals(picklers, found, top, is_call=also is not None))
 
 
 class _Whole(NamedTuple):
@@ -215,12 +219,12 @@ class Packer:
         first: Iterable[object] = (),
         takes_futures: bool = False,
         max_files: int = MAX_FILES,
-        also: Sequence[Key] = (),
+        also: Sequence[Key] | None = None,
     ) -> Packed:
         """`first` are parts of the value that may be large. Each is pickled before the rest, so its bytes do not depend on the rest."""
         dump = _dump([*first, value], what, self.roots, (), takes_futures)
         futures = dump.pickler.futures or ()
-        if not dump.buffers and sum(map(len, dump.stream)) < _SHARED_BYTES and not (also or dump.pickler.needs() or dump.pickler.modules):
+        if not dump.buffers and sum(map(len, dump.stream)) < _SHARED_BYTES and not _needs_script(dump, self.top, also):
             data = b"".join(dump.stream)
             return Packed(((dump.pickles, (data,), ()), None), len(data), (), futures)
         files: dict[str, Reference] = {}

@@ -29,7 +29,7 @@ from ._worker.objects import is_own_module
 
 class Session:
     def __init__(self, connect: Callable[[], Connection], options: Options) -> None:
-        top = current_top(for_calls=True) if options.run_main else None
+        top = current_top(options.run_main)
         if top and (line := min(secret_lines(top.source.text), default=None)):
             message = f"Workers run the script above its __main__ guard, but line {line} of {top.source.file} looks secret."
             raise NotReproducibleError("NOT_SENT", message, path="run_main", fix=RUN_MAIN_FIX)
@@ -48,6 +48,7 @@ class Session:
         self._lock = threading.RLock()
         self._imported_digests: dict[Key, bytes] = {}
         self._examined_at = self._examining_seconds = 0.0
+        self.has_unexamined_files = False
         self._settings: Settings | None = None
         self.settings: Packed
         self.spec: dict[str, Any] = {}
@@ -99,12 +100,13 @@ class Session:
     def refresh(self, is_thorough: bool, is_idle: bool) -> bool:
         """Updates `settings`, and returns whether the workers' code or files are outdated.
 
-        Files and large values are examined if `is_thorough` or no call is unfinished, and otherwise so rarely that it takes 2 % of the
-        time. A change of them while calls are unfinished would race with these calls in a pool too.
+        Large values are examined if `is_thorough` or no call is unfinished, and otherwise so rarely that it takes 2 % of the time.
+        Files are examined with them, or else by `catch_up`.
         """
         with self._lock:
             if is_thorough or self._is_due(is_idle):
                 return self._examine(is_idle)
+            self.has_unexamined_files = True
             return not self._changes.seems_unchanged() and self._take_settings(is_thorough=False)[1]
 
     def _is_due(self, is_idle: bool) -> bool:
@@ -113,14 +115,24 @@ class Session:
     def _examine(self, is_idle: bool) -> bool:
         start = time.monotonic()
         _, has_edits = self._take_settings()
-        versions = _versions_of([*self.inputs.find(), *self._package_data])
-        changed = {file for file, _ in versions.items() ^ self._versions.items()}
-        # The outputs of running calls are no reason to replace their workers.
-        if has_changed_files := any(is_idle or file not in self.outputs.written for file in changed):
-            self._versions = versions
+        has_changed_files = self._examine_files([*self.inputs.find(), *self._package_data], is_idle)
         self._examined_at = time.monotonic()
         self._examining_seconds = self._examined_at - start
         return has_edits or has_changed_files
+
+    def catch_up(self) -> bool:
+        """Returns whether a sent file is outdated for the calls that wait. A new file needs no search, because a call reports its miss."""
+        with self._lock:
+            return self.has_unexamined_files and self._examine_files(self._versions, is_idle=False)
+
+    def _examine_files(self, files: Iterable[Path], is_idle: bool) -> bool:
+        self.has_unexamined_files = False
+        versions = _versions_of(files)
+        changed = {file for file, _ in versions.items() ^ self._versions.items()}
+        # A new output of a running call is no reason to replace the workers. A call that misses it is repeated.
+        if has_changed := any(is_idle or file in self._versions or file not in self.outputs.written for file in changed):
+            self._versions = versions
+        return has_changed
 
     def has_changed_imports(self, packed: Packed) -> bool:
         """Whether the value uses an object of the user's modules under a name of the script, and `settings` may lack a change of it."""

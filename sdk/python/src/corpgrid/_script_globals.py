@@ -132,15 +132,18 @@ def deleted_globals(top: Top | None) -> tuple[Key, ...]:
     return tuple(sorted(key for key in known if _id_of(key) is None))
 
 
-def unsent_globals(picklers: Iterable[Pickler], sent: Collection[Key], top: Top | None) -> tuple[tuple[Key, str], ...]:
-    """After the top of the script, those that the program has assigned since. A library may call a function that reads one."""
+def unsent_globals(picklers: Iterable[Pickler], sent: Collection[Key], top: Top | None, is_call: bool) -> tuple[tuple[Key, str], ...]:
+    """After the top of the script, those that the program has changed since. A library may call a function that reads one."""
+    indirect = top.indirect if top and is_call else ()
     searched = {module for each in picklers for module in each.searched}
     unsent = []
     for module in sorted(searched | ({"__main__"} if top else set())):
         ids = top.ids if top and module == "__main__" else {}
         for name, value in list(vars(sys.modules[module]).items()):
             is_other = ids[name] not in (id(value), 0) if name in ids else module in searched and name[0] != "_"
-            if is_other and (module, name) not in sent and not is_lazy(value):
+            if (module, name) in sent or is_lazy(value):
+                continue
+            if is_other or (top and name in ids and name in indirect and top.has_changed(name, value)):
                 kind = type(value)
                 is_own = module in searched and is_user_class(kind)
                 unsent.append(((module, name), kind.__name__ if kind.__module__ == "builtins" else OWN_OBJECT if is_own else ""))

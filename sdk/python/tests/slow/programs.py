@@ -185,9 +185,7 @@ STATE = {
 CODE = {
     "edited but not reloaded": Program(f"import model\n{EDIT}\nprint(run(model.weight))", WEIGHT),
     "edited before the import of the client": Program(
-        f"import model\n{EDIT}\nIMPORT\nassert run(model.weight) == (1, 1)\nprint('same', file=sys.stderr)",
-        WEIGHT,
-        r"(?s)Reload the module.*same",
+        f"import model\n{EDIT}\nIMPORT\nrun(model.weight)", WEIGHT, r"(?s)NotReproducibleError.*Reload the module"
     ),
     "reloaded": Program(
         f"""
@@ -303,7 +301,7 @@ FILES = {
     "importable output": Program(f"{SAVE}\nrun(save, 'json.py', outputs='.')", differs="device is not trusted"),
     "output by default": Program(f"{SAVE}\nrun(save, 'out/1.txt')"),
     "output at an absolute path": Program(f"{SAVE}\nrun(save, Path('out/1.txt').resolve())"),
-    "output of a subprocess": Program("import os\nprint(run(os.system, 'mkdir -p out; echo 1 > out/1.txt'))"),
+    "output of a subprocess": Program("import os\nPath('out').mkdir()\nprint(run(os.system, 'echo 1 > out/1.txt'))"),
     "file in /tmp": Program(f"{SAVE}\nrun(save, '/tmp/results/1.txt')", differs=r"cannot arrive here: /tmp/results/1\.txt"),
     "change of an input": Program(f"{SAVE}\nrun(save, 'data/a.txt', files='data')", DATA, r'outputs=\["data/a\.txt"\]'),
 }

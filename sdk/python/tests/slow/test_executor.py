@@ -89,6 +89,11 @@ def test_what_a_call_prints_is_visible_before_its_result(grid: corpgrid.Executor
     assert "careful\n" in err
 
 
+def test_a_subprocess_prints_more_than_the_log_keeps(grid: corpgrid.Executor, capsys: pytest.CaptureFixture[str]) -> None:
+    grid.submit(os.system, "yes € | head -n 400000 | tr -d '\\n'; seq 3").result()
+    assert capsys.readouterr().out == "€" * 400_000 + "1\n2\n3\n"
+
+
 def test_bad_calls_raise_clear_errors_and_the_executor_stays_usable(grid: corpgrid.Executor) -> None:
     with pytest.raises(corpgrid.UnpicklableError, match="lock"):
         grid.submit(print, threading.Lock()).result()

@@ -180,7 +180,8 @@ class MissedFiles:
         if misses := [miss for miss in misses if miss.how != "created"]:
             return self._error_for(misses)
         if strays:
-            message = f"A call has deleted a file, or written outside the working directory, which cannot arrive here: {named(strays)}."
+            message = "A call has deleted a file, made a link to no file, or written outside the working directory"
+            message += f", which cannot arrive here: {named(strays)}."
             fix = "Write below the working directory, and use `tempfile` for scratch files. With outputs=[...], other changes are ignored."
             return OutputError("OUTPUT_REFUSED", message, fix=fix)
         return None

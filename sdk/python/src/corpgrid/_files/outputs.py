@@ -68,17 +68,19 @@ class Outputs:
         """If one file is refused, none is written."""
         parts = decode(payload)
         if type(parts) is tuple and len(parts) == 6:  # A stored result of 0.5.0.
-            parts = parts[0], *parts[3:5]
-        if type(parts) is not tuple or [type(part) for part in parts] != [dict, dict, list]:
+            parts = parts[0], *parts[3:5], []
+        if type(parts) is not tuple or [type(part) for part in parts] != [dict, dict, list, list]:
             raise malformed("its list of files is invalid")
-        files, bases, updated = parts
-        if {*map(type, [*files, *updated])} - {str} or {*map(type, files.values())} - {bytes}:
+        files, bases, updated, programs = parts
+        if {*map(type, [*files, *updated, *programs])} - {str} or {*map(type, files.values())} - {bytes}:
             raise malformed("its list of files is invalid")
-        updated = set(updated)
+        updated, programs = set(updated), set(programs)
         with self._lock:
             for name, data in files.items():
                 try:
-                    problem = self._problem(name, result.get("device")) or self._loss(name, data, bases.get(name), name in updated, since)
+                    problem = self._problem(name if data else name.removesuffix("/"), result.get("device"))
+                    if problem is None and not name.endswith("/"):
+                        problem = self._loss(name, data, bases.get(name), name in updated, since)
                 except OSError as error:
                     problem = f"cannot be written: {error}", None
                 if problem is not None:
@@ -87,10 +89,13 @@ class Outputs:
                     )
             try:
                 for name, data in files.items():
-                    self._write(name, data)
+                    if name.endswith("/"):
+                        (self._cwd / self._stored(name[:-1])).mkdir(parents=True, exist_ok=True)
+                    else:
+                        self._write(name, data, name in programs)
             except OSError as error:
                 raise _error(f"A file of a call cannot be written: {error}", None, files) from None
-        if renamed := [f"{name} as {self._stored(name)}" for name in files if self._stored(name) != name]:
+        if renamed := [f"{name} as {self._stored(name)}" for name in files if name[-1] != "/" and self._stored(name) != name]:
             notice(printable(f"this system cannot store the names of some outputs. It has {', '.join(renamed[:5])}."))
 
     def _problem(self, name: str, device: str | None) -> tuple[str, str | None] | None:
@@ -135,7 +140,7 @@ class Outputs:
             return "was written without the present content of your file", fix
         return None
 
-    def _write(self, name: str, data: bytes) -> None:
+    def _write(self, name: str, data: bytes, is_program: bool) -> None:
         path, digest = self._cwd / self._stored(name), hashlib.sha256(data).digest()
         # A file of the user stays theirs, although a call has written the same content.
         is_returned = not path.exists() or self.returned.has(path)
@@ -146,6 +151,8 @@ class Outputs:
             temporary.write_bytes(data)
             if target.exists():
                 shutil.copymode(target, temporary)
+            if is_program:
+                temporary.chmod((mode := temporary.stat().st_mode) | (mode & 0o444) >> 2)
             replace(temporary, target)
         finally:
             temporary.unlink(missing_ok=True)

@@ -16,7 +16,7 @@ from typing import Any
 
 import cloudpickle
 
-from .._errors import NotReproducibleWarning, UnpicklableError, warn
+from .._errors import NotReproducibleError, UnpicklableError
 from .._pickling import pickle_whole
 from .._worker.libraries import LIBRARIES, read_libraries
 from .._worker.messages import Change, Settings, State, portable_filter
@@ -76,11 +76,9 @@ class Changes:
         names = {*self._sent, *(name for name in records.keys() - self._known if not is_secret_file(name.replace(".", "/")))}
         own = [record for name in sorted(names - cloudpickle.list_registry_pickle_by_value()) if (record := record_of(name))]
         own = [*map(self._top.at_guard, own)] if self._top else own
-        for record in [each for each in own if not catch_up(each)]:
-            warn(
-                f"the file of {record.name} has been edited since its import, so workers may differ. Reload the module.",
-                NotReproducibleWarning,
-            )
+        if lost := next((each.name for each in own if not catch_up(each)), None):
+            message = f"The file of {lost} has been edited since its import, so workers cannot get the code that is loaded."
+            raise NotReproducibleError("NOT_SENT", message, fix="Reload the module, or import corpgrid before it.")
         # First, because the program's thread may change a variable while another one examines it.
         self._watch(own)
         self._hashed = []

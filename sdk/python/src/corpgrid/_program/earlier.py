@@ -3,6 +3,7 @@
 import ast
 import contextlib
 import inspect
+import os
 import re
 import sys
 import types
@@ -30,27 +31,25 @@ def catch_up(record: Imported) -> bool:
     reloaded = reloader.modules_mtimes.get(record.name, 0) if reloader else 0
     if reloaded > record.modified and reloader.failed.get(namespace_of(record.module)["__file__"]) != reloaded:
         # If only functions were edited, IPython patches them without an import.
+        if os.stat(record.file).st_mtime != reloaded:
+            return False
         record.read_source()
         record.baseline.update(
             (key, Fingerprint(value))
             for key, value in record.variables()
             if _is_function(namespace_of(record.module)[key[0]]) or _is_function(value)
         )
-        return bool(record.modified == reloaded)
+        return True
     if record.is_checked:
         return True
-    record.is_checked = True
     with contextlib.suppress(SyntaxError, ValueError), warnings.catch_warnings():
         warnings.simplefilter("ignore")
         tree = ast.parse(record.source)
         for key in [] if record.is_exact else list(_changed_variables(record, tree)):
             record.baseline.pop(key, None)
         is_patched = reloaded > 0 and not record.is_exact
-        edited = list(_edited_functions(record, tree)) if is_plainly_loaded(record) and not is_patched else []
-        for key in edited:
-            record.baseline.pop(key, None)
-        return not edited
-    return False
+        record.is_checked = is_patched or not is_plainly_loaded(record) or not any(_edited_functions(record, tree))
+    return record.is_checked
 
 
 def _is_function(value: object) -> bool:

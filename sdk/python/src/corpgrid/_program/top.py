@@ -46,6 +46,9 @@ class Top:
         # Pickling a library's object can be slow, so only those count that a function names.
         named = {name for each in _functions_in(code) for name in each.co_names} if later is None else ()
         self._deep = {name: Fingerprint(values[name], is_deep=True) for name in values.keys() & named}
+        data = {name for name, value in values.items() if not issubclass(type(value), types.ModuleType | types.FunctionType | type)}
+        self.indirect = sorted(data & _named_by_callbacks(source))
+        """The variables that code may read although no call names it, because a library or an object has that code."""
 
     def at_guard(self, record: Imported) -> Imported:
         """The record of a module, with the changes that the top has made."""
@@ -54,9 +57,13 @@ class Top:
     def is_unchanged(self, name: str, value: object) -> bool:
         if name.startswith("__") or (issubclass(type(value), types.ModuleType) and self.ids.get(name) == id(value)):
             return True
+        return (self._is_exact or callable(value)) and not self.has_changed(name, value)
+
+    def has_changed(self, name: str, value: object) -> bool:
+        """As far as the state at the guard is known."""
         if name in self._deep:
-            return self._deep[name].matches(Fingerprint(value, is_deep=True))
-        return (self._is_exact or callable(value)) and self.seems_unchanged(name, value)
+            return not self._deep[name].matches(Fingerprint(value, is_deep=True))
+        return not self.seems_unchanged(name, value)
 
     def seems_unchanged(self, name: str, value: object) -> bool:
         """Apart from the inside of libraries' objects."""
@@ -68,6 +75,21 @@ def _functions_in(code: types.CodeType) -> Iterator[types.CodeType]:
         if type(each) is types.CodeType:
             yield each
             yield from _functions_in(each)
+
+
+def _named_by_callbacks(source: TopSource) -> set[str]:
+    """The names in classes, lambdas, and functions that the top decorates or mentions, and in the functions that these name."""
+    with warnings.catch_warnings():
+        warnings.simplefilter("ignore")
+        body = ast.parse(source.text).body
+        codes = [each for each in compile(source.text, source.file, "exec", dont_inherit=True).co_consts if type(each) is types.CodeType]
+    plain = {node: node.name for node in body if isinstance(node, ast.FunctionDef | ast.AsyncFunctionDef) and not node.decorator_list}
+    mentioned = {node.id for each in body if each not in plain for node in ast.walk(each) if isinstance(node, ast.Name)}
+    private, names = set(plain.values()) - mentioned, set[str]()
+    while reached := [each for each in codes if each.co_name not in private or each.co_name in names]:
+        codes = [each for each in codes if each not in reached]
+        names.update(name for code in reached for each in (code, *_functions_in(code)) for name in each.co_names)
+    return names
 
 
 def _is_guard(statement: ast.stmt) -> bool:
@@ -161,9 +183,11 @@ def _frame_of(module: object) -> types.FrameType | None:
     return frame
 
 
-def current_top(for_calls: bool = False) -> Top | None:
+def current_top(run_main: bool, for_calls: bool = True) -> Top | None:
     """None if the script has no guard, or has submitted calls above it, which a worker could not repeat."""
     global _is_excluded
+    if not run_main:
+        return None
     if _top is None and _take_late is not None:
         _take_late()
     _is_excluded |= for_calls and _top is None

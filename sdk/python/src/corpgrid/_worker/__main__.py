@@ -37,8 +37,7 @@ def main(result_limit: str, results: str) -> None:
 
     def serve(shard: Shard) -> None:
         is_finished = runner.run(shard, mark)
-        output.flush()
-        shard.has_printed, output.is_used = shard.has_printed or output.is_used, False
+        shard.has_printed |= output.finish()
         if not is_finished:
             if sys.platform == "win32":
                 mark(RESTART_ITEM)
@@ -52,10 +51,9 @@ def main(result_limit: str, results: str) -> None:
     processes = Processes()
     folder = WorkFolder(setup.layout)
     script.install(setup.top, folder.script)
-    unfinished = processes.fork()
+    unfinished = processes.fork(output)
     os.environ["STUB_WORKER_PID"] = str(os.getpid())
     faulthandler.enable()
-    output.start_process()
     runner = Runner(int(result_limit), results == "pickle", folder, output, setup, initializer, int(os.environ.get(CALLS_VARIABLE, 0)))
     if unfinished is not None:
         folder.discard_writes()

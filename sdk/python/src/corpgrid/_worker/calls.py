@@ -137,7 +137,7 @@ class Runner:
         """Records the call, and what it has left."""
         start = time.perf_counter()
         searches = self._folder.take_searches(counts=shard.is_whole)
-        printed = self._output.take_held()
+        printed = self._output.take_held(is_thorough=scans)
         room = self._limit - (shard.last_kept_bytes if outcome == Outcome.KEPT else len(payload)) - sum(len(data) for _, data in printed)
         outputs = None
         try:

@@ -9,6 +9,7 @@ import glob
 import hashlib
 import os
 import pathlib
+import stat
 import sys
 import tempfile
 from collections.abc import Callable, Iterator
@@ -24,6 +25,8 @@ from .withheld import is_own_caller
 
 _MAX_STRAYS = 20
 _WRITES = os.O_WRONLY | os.O_RDWR
+_NEW_PATHS = {"os.mkdir": 0, "os.rename": 1, "os.link": 1, "os.symlink": 1}
+"""Audit events, each with the place of the path that it creates among its arguments."""
 
 
 def digest_of(path: str | pathlib.Path) -> bytes:
@@ -114,7 +117,10 @@ class WorkFolder:
         self._known.update({path: version for path, version in now.items() if not path.startswith(os.path.join(self._cwd, ""))})
 
     def _note_open(self, event: str, args: tuple[Any, ...]) -> None:
-        if event == "open":
+        if event in _NEW_PATHS:
+            with contextlib.suppress(OSError, TypeError):
+                self._note_write(os.fsdecode(args[_NEW_PATHS[event]]))
+        elif event == "open":
             with contextlib.suppress(OSError, TypeError):  # A descriptor has no path.
                 given = os.fsdecode(args[0])
                 path = os.path.abspath(given)
@@ -122,9 +128,7 @@ class WorkFolder:
                     return
                 keeps = self._keeps_content.setdefault(path, not args[2] & (os.O_TRUNC | os.O_EXCL))
                 if args[2] & _WRITES:
-                    self.written.add(path)
-                    if not os.access(os.path.dirname(path), os.F_OK):
-                        self._searches[glob.escape(self._name_of(os.path.dirname(given)))] = None
+                    self._note_write(given)
                     if keeps and path in self._sent and (name := self._name_of(path)) not in self._digests:
                         self._digests[name] = digest_of(path)
                 # A traceback looks for the client's source files.
@@ -132,8 +136,14 @@ class WorkFolder:
                 if keeps and path not in self._known and not is_source and not os.access(path, os.F_OK):
                     self._searches[glob.escape(self._name_of(given))] = None
 
-    def take_outputs(self, limit: int, is_whole: bool) -> tuple[dict[str, bytes], dict[str, bytes], list[str]]:
-        """The contents, their earlier hashes, and the files that were appended to or read first. Without `is_whole`, only `outputs`.
+    def _note_write(self, given: str) -> None:
+        if not (path := os.path.abspath(given)).startswith(self._own) and "__pycache__" not in path:
+            self.written.add(path)
+            if not os.access(os.path.dirname(path), os.F_OK):
+                self._searches[glob.escape(self._name_of(os.path.dirname(os.path.normpath(given))))] = None
+
+    def take_outputs(self, limit: int, is_whole: bool) -> tuple[dict[str, bytes], dict[str, bytes], list[str], list[str]]:
+        """The payload of `Outcome.FILES`. Without `is_whole`, it looks only for `outputs`.
 
         Removes the new ones, so that what a call finds does not depend on the calls that its worker ran before.
         """
@@ -144,33 +154,42 @@ class WorkFolder:
             now = self._scan_all() if is_whole else {}
             gone = self._sent - now.keys() if is_whole else set()
             self._sent -= gone
-            self._strays += [self._name_of(path) for path in gone if not self._is_cache(path)]
+            self._strays += [self._name_of(path) for path in gone if not (path.endswith(os.sep) or self._is_cache(path))]
         changed = {path: version for path, version in now.items() if self._known.get(path) != version}
         self._known.update(changed)
-        found = {path for path in changed if self._is_output(path)}
+        found = {path for path in changed if not path.endswith(os.sep) and self._is_output(path)}
+        folders = [f"{self._name_of(path)}/" for path in changed if path.endswith(os.sep) and self._is_output_folder(path)]
+        programs = [self._name_of(path) for path in found if os.name == "posix" and os.stat(path).st_mode & stat.S_IXUSR]
         updated = [self._name_of(path) for path in found if self._keeps_content.get(path)]
         is_small = sum(map(os.path.getsize, found)) <= limit
         contents = {self._name_of(path): pathlib.Path(path).read_bytes() for path in sorted(found) if is_small}
         # What is still written to a removed file would be lost.
         for path in remove_unless_open(found - self._sent):
             del self._known[path]
+            self._known[os.path.join(os.path.dirname(path), "")] = 0, 0
         self._keeps_content.clear()
         self.written.clear()
         if not is_small:
             raise OversizeError
         bases = {name: digest for name, digest in self._digests.items() if name in contents}
         self._digests.update((name, hashlib.sha256(contents[name]).digest()) for name in bases)
-        return contents, bases, updated
+        return contents | dict.fromkeys(folders, b""), bases, updated, programs
 
     def _is_output(self, path: str) -> bool:
         name = self._name_of(path)
         if self.patterns is not None:
             return any(matches(pattern, name) for pattern in self.patterns) and os.path.isfile(path)
-        if self._is_cache(path) or not os.path.isfile(path):
+        if self._is_cache(path) or not (os.path.isfile(path) or os.path.islink(path)):
             return False
-        if is_stray := os.path.isabs(name) or name.startswith("../"):
+        if is_stray := os.path.isabs(name) or name.startswith("../") or not os.path.isfile(path):
             self._strays.append(name)
         return not is_stray
+
+    def _is_output_folder(self, path: str) -> bool:
+        """Libraries make hidden ones that they never use."""
+        name = self._name_of(path)
+        is_wanted = self.patterns is None or any(matches(pattern, name) for pattern in self.patterns)
+        return is_wanted and not os.path.isabs(name) and "/." not in f"/{name}" and not self._is_cache(path)
 
     def _is_cache(self, path: str) -> bool:
         folder = next(each for each in (self._cwd, self._top, self._home or "") if path.startswith(os.path.join(each, "")))

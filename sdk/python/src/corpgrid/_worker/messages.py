@@ -192,8 +192,8 @@ class Outcome(enum.IntEnum):
     TOO_LARGE = 6
     GENERATOR = 7
     FILES = 8
-    """It belongs to the preceding call. The payload encodes its outputs by name, their earlier hashes, and the names of those that
-    were appended to or read first."""
+    """It belongs to the preceding call. The payload encodes its outputs by name, their earlier hashes, the names of those that
+    were appended to or read first, and those of the executable ones. The name of an empty folder ends with a slash."""
     NEEDS_PACKAGES = 9
     """The worker has imported a `STUB`, so the call must run in an environment with all packages."""
     REMARKS = 10

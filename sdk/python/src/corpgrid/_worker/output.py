@@ -1,85 +1,144 @@
-"""The printed text and the log records of calls. They travel in the job's log at once, and beyond its size with the call's result."""
+"""The printed text and the log records of calls. They travel in the job's log at once, and beyond its size with the call's result.
+
+The process of the calls prints into pipes, as do its subprocesses and compiled code. The first process passes that on while a call runs,
+and the process of the calls passes on the rest. Windows has only one process, so there only Python's own streams are held back.
+"""
 
 import contextlib
 import io
 import json
 import logging
+import mmap
 import os
+import pickle
+import select
 import sys
+import tempfile
+import threading
 import time
 from collections.abc import Iterator
 from typing import Any
 
 from .messages import LOG_RECORD, LoggerSetting
-from .system import c_library
+from .system import c_library, locked
 
 LIVE_BYTES = 256 * 2**10
-"""Half of what the log of a shard keeps for certain. The rest is for subprocesses."""
+"""Half of what the log of a shard keeps for certain."""
 _LEASE_SECONDS = 5
 """With `durable=False`, the shards of this time share a log."""
+_ROOM, _IS_USED = range(2)
 
 
-class _Stream(io.FileIO):
-    def __init__(self, descriptor: int, output: "Output") -> None:
-        super().__init__(descriptor, "w", closefd=False)
-        self._output = output
+class _WindowsStream(io.FileIO):
+    output: "Output"
 
     def write(self, data: Any) -> int:
-        return len(data) if self._output.holds(self.fileno(), data) else super().write(data)
+        if not self.output.is_discarding:
+            self.output.pass_on(self.fileno(), bytes(data))
+        return len(data)
 
 
 class Output:
     def __init__(self) -> None:
-        self.is_used = False
-        """The client then reads the log before it delivers the result."""
-        self._process = os.getpid()
-        self._room = LIVE_BYTES
-        self._since = time.monotonic()
-        self._held: list[tuple[int, bytes]] = []
+        self.is_discarding = False
+        self._shared = memoryview(mmap.mmap(-1, 16)).cast("q")
+        self._shared[_ROOM], self._since = LIVE_BYTES, time.monotonic()
+        self._held = tempfile.TemporaryFile(buffering=0)  # noqa: SIM115
+        self._logs = {descriptor: os.fdopen(os.dup(descriptor), "wb") for descriptor in (1, 2)}
+        self._pipes = {descriptor: os.pipe() for descriptor in (1, 2) if sys.platform != "win32"}
+        for reader, _ in self._pipes.values():
+            os.set_blocking(reader, False)
         self._flush_c_streams = c_library().fflush
+        _WindowsStream.output = self
+        kind = io.FileIO if self._pipes else _WindowsStream
         self._streams = [
-            io.TextIOWrapper(io.BufferedWriter(_Stream(descriptor, self)), "utf-8", "backslashreplace", "\n", line_buffering=True)
-            for descriptor in (1, 2)
+            io.TextIOWrapper(io.BufferedWriter(kind(each, "w", closefd=False)), "utf-8", "backslashreplace", "\n", line_buffering=True)
+            for each in (1, 2)
         ]
         sys.stdout, sys.stderr = self._streams
 
     def start_process(self) -> None:
-        self._process = os.getpid()
+        for descriptor, (_, writer) in self._pipes.items():
+            os.dup2(writer, descriptor)
 
     def start_shard(self) -> None:
         if (now := time.monotonic()) > self._since + _LEASE_SECONDS:
-            self._room, self._since = LIVE_BYTES, now
+            self._shared[_ROOM], self._since = LIVE_BYTES, now
 
-    def holds(self, descriptor: int, data: Any) -> bool:
-        self.is_used = True
-        self._room -= len(data)
-        if is_held := self._room < 0 and os.getpid() == self._process:
-            self._held.append((descriptor, bytes(data)))
-        return is_held
+    def wait_for(self, child: int) -> int:
+        """Passes on what the process prints until it ends. Returns its exit code."""
+        statuses: list[int] = []
+        ended, running = os.pipe()
 
-    def flush(self) -> None:
+        def wait() -> None:
+            statuses.append(os.waitpid(child, 0)[1])
+            os.close(running)
+
+        (waiting := threading.Thread(target=wait)).start()
+        while ended not in select.select([ended, *(reader for reader, _ in self._pipes.values())], [], [])[0]:
+            with locked(self._held):
+                self._read_pipes()
+        waiting.join()
+        os.close(ended)
+        return os.waitstatus_to_exitcode(statuses[0])
+
+    def _read_pipes(self) -> None:
+        for descriptor, (reader, _) in self._pipes.items():
+            with contextlib.suppress(BlockingIOError):
+                self.pass_on(descriptor, os.read(reader, 2**16))
+
+    def pass_on(self, descriptor: int, data: bytes) -> None:
+        self._shared[_IS_USED] = True
+        self._shared[_ROOM] -= len(data)
+        if self._shared[_ROOM] < 0:
+            self._held.write(pickle.dumps((descriptor, data)))
+        else:
+            self._log(descriptor, data)
+
+    def _log(self, descriptor: int, data: bytes) -> None:
+        self._logs[descriptor].write(data)
+        self._logs[descriptor].flush()
+
+    def _flush(self) -> None:
         for stream in self._streams:
             with contextlib.suppress(ValueError):  # A call may have closed it.
                 stream.flush()
         self._flush_c_streams(None)
 
-    def take_held(self) -> list[tuple[int, bytes]]:
-        if self._room < 0:
-            self.flush()
-        held, self._held = self._held, []
+    def take_held(self, is_thorough: bool) -> list[tuple[int, bytes]]:
+        """Unless `is_thorough`, it may leave some for a later call."""
+        held: list[tuple[int, bytes]] = []
+        if is_thorough or self._shared[_ROOM] < 0:
+            self._flush()
+            with locked(self._held):
+                self._read_pipes()
+                if self._held.tell():
+                    self._held.seek(0)
+                    with contextlib.suppress(EOFError, pickle.UnpicklingError):
+                        while True:
+                            held.append(pickle.load(self._held))
+                    self._held.seek(0)
+                    self._held.truncate()
         return held
+
+    def finish(self) -> bool:
+        """Logs what no result can carry any longer. Returns whether the client must read the log before it delivers the results."""
+        for descriptor, data in self.take_held(is_thorough=True):
+            self._log(descriptor, data)
+        is_used, self._shared[_IS_USED] = self._shared[_IS_USED], False
+        return bool(is_used)
 
     @contextlib.contextmanager
     def discarded(self) -> Iterator[None]:
-        saved, room = [os.dup(1), os.dup(2)], self._room
+        saved, self.is_discarding = [os.dup(1), os.dup(2)], True
         with open(os.devnull, "wb") as nowhere:
             os.dup2(nowhere.fileno(), 1)
             os.dup2(nowhere.fileno(), 2)
         try:
             yield
         finally:
-            self.flush()
-            self._room, self._held, self.is_used = room, [], False
+            self._flush()
+            self.is_discarding = False
             for descriptor, copy in enumerate(saved, 1):
                 os.dup2(copy, descriptor)
                 os.close(copy)

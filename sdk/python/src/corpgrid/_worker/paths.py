@@ -73,7 +73,7 @@ def check_result(payload: bytes | bytearray) -> None:
     """Raises for a path of the worker that `to_client` has not reached, as in an object or in the middle of a text."""
     for client, worker in roots:
         for path, _ in scan(worker) if worker not in client and os.fsencode(worker + os.sep) in payload else ():
-            if not path.endswith(".py") and os.fsencode(path) in payload:
+            if not path.endswith((".py", os.sep)) and os.fsencode(path) in payload:
                 message = f"The result contains the worker's path {path} inside an object or a text, where it cannot be translated."
                 raise ResultError("RESULT_NOT_DATA", message, fix="Pass and return relative paths.")
 

@@ -18,6 +18,7 @@ from typing import IO, Any, NoReturn
 from .messages import RESTART_STATUS
 from .module_values import namespace_of
 from .objects import is_own_module
+from .output import Output
 from .seeds import reseed
 
 
@@ -26,7 +27,7 @@ class Processes:
         self._file: IO[bytes] = tempfile.TemporaryFile(buffering=0)  # noqa: SIM115
         self._inherited: set[str] = set()
 
-    def fork(self) -> Any:
+    def fork(self, output: Output) -> Any:
         """Returns in each new process, with what the previous one has passed to `restart`, or None."""
         handover = None
         while sys.platform != "win32":
@@ -36,11 +37,13 @@ class Processes:
                 warnings.simplefilter("ignore")  # The threads that libraries have started are idle.
                 child = os.fork()
             if child == 0:
+                output.start_process()
                 reseed()
                 break
-            status = os.waitstatus_to_exitcode(os.waitpid(child, 0)[1])
+            status = output.wait_for(child)
             self._file.seek(0)
             if status != RESTART_STATUS or not (data := self._file.read()):
+                output.finish()
                 _end_with(status)
             self._file.seek(0)
             self._file.truncate()

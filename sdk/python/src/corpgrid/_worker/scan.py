@@ -46,7 +46,9 @@ def unrecorded(folder: str) -> Iterator[str | int]:
 def _below(folder: str) -> Iterator[tuple[str, tuple[int, int]]]:
     start = os.path.join(folder, "")
     with contextlib.suppress(OSError), unrecorded(folder) as opened:
-        for entry in list(scandir(opened)):
+        if not (entries := list(scandir(opened))):
+            yield start, (0, 0)
+        for entry in entries:
             path = start + entry.name
             if not entry.is_dir(follow_symlinks=False):
                 yield path, _version_of(entry, path)
@@ -55,7 +57,7 @@ def _below(folder: str) -> Iterator[tuple[str, tuple[int, int]]]:
 
 
 def scan(path: str) -> Iterator[tuple[str, tuple[int, int]]]:
-    """The files at or below a path, with their versions."""
+    """The files at or below a path, with their versions. An empty folder counts as one whose path ends with a separator."""
     if os.path.isdir(path):
         yield from _below(path)
         return

@@ -93,6 +93,9 @@ def receive(sent: Script, load: Callable[[Stream], Any]) -> None:
             _namespace(module)[name] = Withheld(message, "Name it in the function, or pass it as an argument.", kind)
     for variables, stream in missing:
         token = object()
+        for module, name in (each.key for each in variables if stream is None):
+            if type(_namespace(module).get(name)) is Withheld and name in script.from_top:  # The program has undone its change.
+                _namespace(module)[name] = script.from_top[name]
         for variable, value in zip(variables, () if stream is None else load(stream), strict=False):
             # What the initializer or a call has assigned stays, as in a forked worker.
             if variable.key[0] not in _imported and _is_untouched(variable.key):

@@ -8,6 +8,7 @@ import signal
 import sys
 import time
 from collections.abc import Iterator
+from typing import IO
 
 TIMEOUT_STATUS = 0x102
 """Windows' STATUS_TIMEOUT, with which a worker ends there when a call exceeds its time limit."""
@@ -24,6 +25,21 @@ def count_waits() -> float:
 
 def c_library() -> ctypes.CDLL:
     return ctypes.CDLL("ucrtbase" if sys.platform == "win32" else None)
+
+
+@contextlib.contextmanager
+def locked(file: IO[bytes]) -> Iterator[None]:
+    """Excludes the other processes that have inherited the file. Windows has none."""
+    if sys.platform == "win32":
+        yield
+    else:
+        import fcntl
+
+        fcntl.lockf(file, fcntl.LOCK_EX)
+        try:
+            yield
+        finally:
+            fcntl.lockf(file, fcntl.LOCK_UN)
 
 
 @contextlib.contextmanager

@@ -60,6 +60,11 @@ for (const kind of KINDS)
       expect((await watched({ run: 'test -e again' })).missing).toEqual(['again']);
     });
 
+    it('names the missing folder of a file that it could not write', async () => {
+      const { missing } = await watched({ run: 'echo > out/a/b; echo > data/new; mkdir -p own/a; echo > own/a/b' });
+      expect(missing).toEqual(['out']);
+    });
+
     it('follows the descriptor of a folder, also in a thread', async () => {
       const script = `import os, threading\nthreading.Thread(target=lambda: os.access('gone', 0, dir_fd=os.open('data', 0))).start()`;
       expect((await watched({ run: python(script) })).missing).toContain('data/gone');
