@@ -81,7 +81,7 @@ class Session:
             own = self.environment.own_files
             self._changes.note_sent(own)
             settings, _ = self._take_settings()
-            layout, files, links = self.inputs.place(own)
+            layout, files, links = self.inputs.place(own, with_empty=self.defers)
             self.packer.roots = tuple(client for client, _ in layout.roots if layout.translates)
             self._package_data = [file for file in own.values() if file.suffix != ".py"]
             self._versions = _versions_of([*files.values(), *self._package_data])

@@ -112,7 +112,7 @@ os._exit(0)
         with pytest.raises(corpgrid.NotFoundError):
             executor.collect("unknown")
     with pytest.raises(corpgrid.OutputError, match="outputs="):
-        next(corpgrid.Executor().collect(name))
+        next(corpgrid.Executor(outputs=[]).collect(name))
     with pytest.raises(corpgrid.ConflictError, match="pickle_results=False"):
         corpgrid.Executor(pickle_results=True).collect(name)
 

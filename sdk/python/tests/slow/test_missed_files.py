@@ -70,6 +70,11 @@ def test_a_subprocess_of_a_later_call_misses_a_hidden_file_and_one_above_the_pro
     assert run(expression, watch=False) == ("[]", [])
 
 
+def test_a_subprocess_that_writes_into_an_unsent_folder_runs_again() -> None:
+    assert run("grid.submit(shell, 'echo 1 > data/new.txt && echo written').result()") == ("['written']", [])
+    assert Path("data/new.txt").read_text() == "1\n"
+
+
 def test_the_listing_of_a_subprocess_counts_and_that_of_the_worker_does_not() -> None:
     assert run("grid.submit(shell, 'ls data').result()", files=["data/shop.db"]) == ("['shop.db', 'shop.db-wal']", [])
     Path("secrets.yaml").touch()

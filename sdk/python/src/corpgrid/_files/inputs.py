@@ -57,9 +57,8 @@ class Inputs:
 
     def add(self, missed: Collection[Path], was_returned: Callable[[Path], bool]) -> frozenset[Path]:
         """Adds the files that `corpgrid run` would send, and those that earlier calls have returned. Returns all that were ever added."""
-        cwd, home = self._cwd, Path(os.path.expanduser("~"))
-        is_project = cwd not in (cwd.parent, home, *(home / name for name in ("Desktop", "Documents", "Downloads")))
-        if is_project and any(path.is_relative_to(cwd) and path not in self._added for path in missed):
+        cwd = self._cwd
+        if _is_project(cwd) and any(path.is_relative_to(cwd) and path not in self._added for path in missed):
             listing = Listing([str(cwd)])
             sizes = {Path(file): version[0] for file, version in listing.files.items()}
             files = {*not_ignored(cwd, [*sizes]), *filter(was_returned, sizes)}
@@ -87,8 +86,11 @@ class Inputs:
                 if path.is_file() and path.stat().st_size <= _MAX_OUTPUT_BYTES and not is_secret_file(name) and "/." not in f"/{name}":
                     yield path
 
-    def place(self, own_files: Mapping[str, Path]) -> tuple[Layout, dict[str, Path], dict[str, str]]:
-        """The layout, the files by their paths on the worker, and links to those that lie beside a module, with their targets."""
+    def place(self, own_files: Mapping[str, Path], with_empty: bool = False) -> tuple[Layout, dict[str, Path], dict[str, str]]:
+        """The layout, the files by their paths on the worker, and links to those that lie beside a module, with their targets.
+
+        `with_empty` adds the project's empty folders, into which calls probably write. That saves their repetition.
+        """
         cwd, files = self._cwd, self.find()
         code = {file.parents[path.count("/")] for path, file in own_files.items()}
         main = getattr(sys.modules.get("__main__"), "__file__", None)
@@ -108,7 +110,7 @@ class Inputs:
         outermost = [(str(path), place_of(path)) for path in sorted(roots) if roots.isdisjoint(path.parents)]
         translates = bool(self._files or self._outputs or self._added)
         beside = place_of(script) if script.is_relative_to(base) else _SCRIPT_FOLDER
-        made = [*self._folders_for_outputs(named), *filter(Path.is_dir, self._added)]
+        made = [*self._folders_for_outputs(named), *filter(Path.is_dir, self._added), *(_empty_folders(cwd) if with_empty else ())]
         names = sorted({Path(os.path.relpath(folder, cwd)).as_posix() for folder in made})
         layout = Layout(place_of(cwd), outermost, translates, f"{beside}/{os.path.basename(main or '-')}", self._outputs, names)
         sent = {*files, *own_files.values(), *made}
@@ -136,6 +138,18 @@ def _origin_of(cwd: Path, mirrored: Path, tops: list[Path], sent: Iterable[Path]
     """`tops` are the folders for which the worker's own folder stands. In a sandbox, any number of `..` leads from there to the root."""
     places = [(f"{MIRROR}/", mirrored), *(("", top) for top in tops), *(("/", above) for above in mirrored.parents[:2])]
     return Origin(cwd, places, set(sent))
+
+
+def _is_project(folder: Path) -> bool:
+    home = Path(os.path.expanduser("~"))
+    return folder not in (folder.parent, home, *(home / name for name in ("Desktop", "Documents", "Downloads")))
+
+
+def _empty_folders(project: Path) -> Iterator[Path]:
+    for folder in _subfolders(project)[:_MAX_FOLDERS] if _is_project(project) and os.access(project, os.R_OK) else ():
+        with contextlib.suppress(OSError), os.scandir(folder) as entries:
+            if next(entries, None) is None:
+                yield folder
 
 
 def _entries(folder: Path) -> list[Path]:
