@@ -36,7 +36,7 @@ export const OBSERVATION_KINDS = [
   'replaced',
   /** With `checked`: the command tried to use this stand-in. */
   'unsent',
-  /** With `checked`: the command deleted this stand-in. */
+  /** With `checked`: the command deleted this stand-in, or this file that it was given outside its working directory. */
   'deleted',
   /** With `checked`: the command depended on the entries of this folder. The detail is the SHA-256 of the `comparedListing` that it was given. */
   'listing',

@@ -150,11 +150,29 @@ it('gives a cached job the earlier downloads in a folder that it creates, and ot
     expect((await shell(`corpgrid run --cache --output none -- sh -c 'mkdir -p results; ${use}'`)).stdout).toBe('1\n');
 });
 
-it('does not report success if --apply cannot delete a file that was not sent', async () => {
-  const { shell } = await home({ 'project/go.py': 'import os; os.remove("ra" + "te")' });
-  const run = await shell('corpgrid run --apply -- python3 go.py');
-  expect(run).toMatchObject({ code: 1, stderr: expect.stringMatching(/rate.*deleted it, but it was not sent/) });
-  expect((await shell('corpgrid run --apply --input rate -- python3 go.py; ls')).stdout).toBe('go.py\nresults\n');
+it('applies the deletion of files that were not sent, or says that it cannot', async () => {
+  const { shell } = await home({
+    'project/.gitignore': 'build\n',
+    'project/build/old.o': '1',
+    'project/clean.sh': 'rm -rf build; mkdir build; echo 2 > build/new.o',
+    'project/take.py': 'import os; print(open("../inbox/" + "a").read()); os.remove("../inbox/" + "a")',
+    'inbox/a': '1',
+  });
+  const clean = await shell('corpgrid run --apply -- sh clean.sh; ls build');
+  expect(clean, clean.stderr).toMatchObject({ code: 0, stdout: 'new.o\n' });
+  const take = await shell('corpgrid run --apply -- python3 take.py');
+  expect(take).toMatchObject({ code: 1, stderr: expect.stringMatching(/inbox\/a.*deleted it, but it is outside the project/) });
+  const { id } = JSON.parse(
+    (await shell(`touch .notes; corpgrid run --no-wait --json -- python3 -c 'import os; os.remove(".no" + "tes")'`)).stdout,
+  );
+  const later = await shell(`corpgrid results ${id} --wait --apply`);
+  expect(later).toMatchObject({ code: 1, stderr: expect.stringMatching(/\.notes.*deleted it, but it was not sent/) });
+});
+
+it('does not vouch for a shard that lacked a file which has been saved since', async () => {
+  const { shell } = await home({ rate: '1', 'project/go.sh': 'cat ../ra$(echo te); true' });
+  const { id } = JSON.parse((await shell('corpgrid run --no-wait --json -- sh go.sh')).stdout);
+  expect((await shell(`sed -i s/1/1/ ../rate; corpgrid results ${id} --wait`)).stderr).toMatch(/not checked: .* saved since/);
 });
 
 it('runs a job twice that searches its project and cannot be repaired', async () => {

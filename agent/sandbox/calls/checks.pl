@@ -85,6 +85,7 @@ sub check_file {
   my ($use, $path) = @_;
   my ($size, $time) = (lstat $path)[7, 9];
   my $is_link = -l _;
+  tell_use('deleted', $path) if $use eq 'removed' && !in_work($path) && !$told{"created $path"} && !$told{"replaced $path"};
   return 1 if !$is_link && ($size || $time != $STAND_IN_TIME || $use eq 'replaced');
   my $is_deleted = $use eq 'removed' && !$is_link;
   tell_use($is_deleted ? 'deleted' : 'unsent', $path);

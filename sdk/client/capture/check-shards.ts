@@ -29,8 +29,8 @@ import { isOrdinary, UserDisk } from './user-disk.ts';
 
 type CheckedReport = Pick<ShardReport, 'shard' | 'seconds' | 'output' | 'device'>;
 
-/** `remote`: the path is on a network drive. `silent`: the standard input has had neither data nor an end. */
-const UNCOMPARED = ['remote', 'silent'] as const;
+/** `remote`: the path is on a network drive. `silent`: the standard input has had neither data nor an end. `saved`: the file is newer than the job. */
+const UNCOMPARED = ['remote', 'silent', 'saved'] as const;
 type Found = Difference | (typeof UNCOMPARED)[number] | undefined;
 
 const PATH_KINDS = ['missing', 'created', 'replaced', 'unsent', 'listing'];
@@ -144,12 +144,18 @@ export class ShardChecker {
   #compare([kind, subject, detail]: Observation): Found {
     const { scope, needsOwnFile, emptyInput } = this.#origin;
     if (kind === 'input') return emptyInput === 'empty' ? undefined : (emptyInput ?? differenceAt(kind, ''));
+    if (kind === 'deleted') return this.#deletedAt(subject);
     if (kind === 'untouched') return needsOwnFile === true ? differenceAt(kind, '') : undefined;
     if (kind === 'connection') return scope !== 'project' && mayAnswer(subject, this.disk) ? differenceAt(kind, subject) : undefined;
     if (kind === 'unfound') return scope === 'user' ? this.#softwareAt(subject) : undefined;
     const named = PATH_KINDS.includes(kind) ? this.#locate(subject) : undefined;
     if (named === undefined || belongsToMachine(named) || this.disk.isExcluded(named)) return undefined;
     return kind === 'unsent' || counts(named, this.#origin, this.#home) ? this.#compareEntry(kind, named, detail) : undefined;
+  }
+
+  #deletedAt(subject: string): Found {
+    const named = this.#origin.applies ? this.#locate(subject) : undefined;
+    return named !== undefined && pathBelow(this.#origin.root, named) ? this.#compareEntry('unsent', named, '') : undefined;
   }
 
   /** The local path of one in a record. */
@@ -186,7 +192,8 @@ export class ShardChecker {
     const isWritten =
       this.#origin.scope === undefined ? this.disk.isWrittenByCli(location) : stats.isFile() && this.disk.written.includes(location);
     if ((kind === 'created' || kind === 'replaced') && isWritten) return undefined;
-    if (kind !== 'unsent' && this.#isNew(stats)) return undefined;
+    // An editor saves a file as a new one.
+    if (kind !== 'unsent' && this.#isNew(stats)) return kind === 'missing' && stats.isFile() && !isWritten ? 'saved' : undefined;
     const isInHome = pathBelow(this.#home, location) !== null && pathBelow(this.#origin.root, location) === null;
     const target = stats.isSymbolicLink() ? this.disk.find(location)?.real : undefined;
     if (this.#secrets.hasAt(target ?? location)) return isInHome ? undefined : { kind: 'secret', location, named };

@@ -17,6 +17,7 @@ const GAPS: Readonly<Record<string, string>> = {
   name: 'used a path that cannot be reported',
   remote: 'looked for a path on one of your network drives',
   resumed: 'continued from a checkpoint',
+  saved: 'lacked a file that has been saved since the submission',
   silent: 'read a standard input that is open but has no data yet; --stdin waits for its end',
   unrecorded: 'ran on a machine that cannot watch commands, or a restart lost the record',
 };

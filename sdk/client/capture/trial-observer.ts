@@ -31,9 +31,14 @@ export class TrialObserver {
   readonly #missed = new Set<string>();
   readonly #secrets: SecretFiles;
   readonly #disk: UserDisk;
+  readonly #awaited: readonly string[];
 
-  /** @param wanted what earlier trials of the same shard have lacked */
-  constructor(secrets: SecretFiles, disk: UserDisk, wanted: readonly string[] = []) {
+  /**
+   * @param wanted what earlier trials of the same shard have lacked
+   * @param awaited what the shard has lacked
+   */
+  constructor(secrets: SecretFiles, disk: UserDisk, wanted: readonly string[] = [], awaited: readonly string[] = []) {
+    this.#awaited = awaited;
     this.#secrets = secrets;
     this.#disk = disk;
     this.wanted = wanted;
@@ -53,8 +58,8 @@ export class TrialObserver {
     const { listed, imported } = this.#found;
     if (kind === 'created' || kind === 'replaced') this.#written.add(location);
     if (kind === 'missing' || kind === 'created' || kind === 'replaced') return this.#tryName(location);
-    // Its stand-in can be removed as well.
-    if (kind === 'removed' && listed.has(path.dirname(location))) return;
+    // Its stand-in can be removed as well, unless a shard needs the file for its deletion to be applied.
+    if (kind === 'removed' && listed.has(path.dirname(location)) && !this.#awaited.includes(location)) return;
     if (this.#use(location) && (kind === 'listed' || kind === 'imported')) (kind === 'listed' ? listed : imported).add(location);
   };
 

@@ -51,6 +51,8 @@ export const JobOrigin = z.object({
   withheldVariables: z.array(z.string()).optional(),
   /** The name of its list in the client's cache. */
   captureList: z.string().optional(),
+  /** The run applies its changes, which can delete only files that were sent. */
+  applies: z.literal(true).optional(),
   /** The job has `watch: false`. */
   isUnwatched: z.literal(true).optional(),
   /** Whether the job could be submitted with `capture`. */
@@ -119,6 +121,7 @@ export function originOf(packing: Packing, job: FileWork, shardFiles: readonly F
       captureObstacle(packing, job) === undefined &&
       (!environment || (environment.bring ?? environment.capture) !== undefined),
     ...(spec.watch === false && { isUnwatched: true }),
+    ...(packing.options.productsIn !== undefined && { applies: true }),
     packedAt: startedAt,
   };
 }

@@ -1,5 +1,5 @@
 import { chmodSync, lstatSync, realpathSync } from 'node:fs';
-import { join, resolve } from 'node:path';
+import { isAbsolute, join, resolve } from 'node:path';
 
 import { isOver } from '#contract/api/job-status.ts';
 import type { JobSummary } from '#contract/api/live.ts';
@@ -12,6 +12,7 @@ import { parentsOf } from '#runtime/files/relative-path.ts';
 
 import type { GridClient } from '../grid-client.ts';
 import { recallOrigin } from '../missed/job-misses.ts';
+import { LocalDisk } from '../missed/local-disk.ts';
 import { listed } from '../pack/amounts.ts';
 import { pathBelow } from '../pack/find-inputs.ts';
 import { outerInputsOf } from '../pack/job-origin.ts';
@@ -160,14 +161,19 @@ export async function applyJob(client: GridClient, job: JobSummary, folder: stri
   }
 }
 
-/** No result has the deletion of a file that was not sent, and a machine's record alone must not delete a file of which the grid has no copy. */
+/** No result has these deletions, and a machine's record alone must not delete a file. `root` is the folder that the job was submitted from. */
 async function unsentDeletions(client: GridClient, job: string, root: string, folder: string, all: readonly Change[]): Promise<Refusal[]> {
-  const { observations } = await client.watchRecord(job);
-  const names = observations.flatMap(({ kind, subject }) => (kind === 'deleted' ? (pathBelow(root, resolve(root, subject)) ?? []) : []));
   const written = new Set(all.map(({ path }) => path));
-  const local = await new ProjectFiles(folder).read(names);
-  const reason = 'the command deleted it, but it was not sent. Delete it yourself, or send it with --input';
-  return names.flatMap((path) => (written.has(path) || local.versionAt(path) === ABSENT ? [] : { path, reason }));
+  const disk = new LocalDisk(folder);
+  return (await client.watchRecord(job)).observations.flatMap(({ kind, subject }) => {
+    if (kind !== 'deleted') return [];
+    const path = pathBelow(root, resolve(root, subject)) ?? subject;
+    const why = isAbsolute(path)
+      ? 'is outside the project. Delete it yourself'
+      : 'was not sent. Delete it yourself, or send it with --input';
+    const isKept = !written.has(path) && typeof disk.entryAt(resolve(folder, path)) === 'object';
+    return isKept ? { path, reason: `the command deleted it, but it ${why}` } : [];
+  });
 }
 
 /** Two such changes with equal contents may be two appends. */

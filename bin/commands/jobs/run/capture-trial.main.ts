@@ -43,7 +43,7 @@ async function runTrial(request: TrialRequest, wanted: readonly string[] = []): 
   const overlayProblem = await sandbox.overlays.problemIn(folder);
   if (overlayProblem !== null) throw new Error(overlayProblem);
   const { workdir = process.cwd(), home = homedir() } = captureIn(command.env) ?? {};
-  const observer = new TrialObserver(new SecretFiles([], named), new UserDisk(workdir, home, [], undefined, exclude), wanted);
+  const observer = new TrialObserver(new SecretFiles([], named), new UserDisk(workdir, home, [], undefined, exclude), wanted, awaited);
   const quiet = new AbortController();
   const counts: (number | undefined)[] = [];
   const timer = setInterval(() => {
