@@ -37,6 +37,8 @@ export async function followUpstream(
   /** The JSON of the last list; null while the server does not answer. */
   let listed: string | null = '';
   let models: ListedModel[] = [];
+  /** By id. An offer without weights stands for these. */
+  const firstWeights = new Map<string, string>();
   let queries = 0;
   let timer: Cancellable | undefined;
   let isCancelled = false;
@@ -75,7 +77,9 @@ export async function followUpstream(
     const isFinal = isComplete || queries === MAX_QUERIES - 1;
     models = described.map((model) => {
       const before = models.find(({ id }) => id === model.id) ?? model;
-      return isFinal && (stopped.signal.aborted || !differsByLoad(before, model)) ? model : before;
+      if (model.weights !== undefined && !firstWeights.has(model.id)) firstWeights.set(model.id, model.weights);
+      const isReplaced = model.weights !== undefined && model.weights !== firstWeights.get(model.id);
+      return isFinal && (stopped.signal.aborted || isReplaced || !differsByLoad(before, model)) ? model : before;
     });
     queries = isComplete ? 0 : (queries + 1) % MAX_QUERIES;
     listed = queries === 0 ? versionOf(cards) : '';

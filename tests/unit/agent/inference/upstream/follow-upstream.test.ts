@@ -57,12 +57,19 @@ it('keeps the offer, the confirmed tools and the loaded context of a model that 
   await followUpstream(`${url}/v1`, { log: logRecord() }, host, offers);
   const [offer] = offers.all;
   if (offer !== undefined) offers.observe(offer.engine, { takesTools: true });
-  for (const meta of [{ n_ctx: 64, vocab_type: 1 }, undefined]) {
+  for (const meta of [{ n_ctx: 64, vocab_type: 1, n_params: 1, size: 1 }, undefined]) {
     replies['/v1/models'] = listing(meta);
     timers.pop()?.();
     await vi.waitUntil(() => timers.length > 0, 30_000);
     expect(offers.all[0]).toBe(offer);
     expect(offers.reports).toMatchObject([{ takesTools: true, contextSize: 64, isContextAssumed: undefined }]);
+  }
+  // Another file under the name is another model.
+  for (const meta of [{ n_ctx: 64, n_params: 2, size: 2 }, undefined]) {
+    replies['/v1/models'] = listing(meta);
+    timers.pop()?.();
+    await vi.waitUntil(() => timers.length > 0, 30_000);
+    expect(offers.reports).toMatchObject([{ weights: '2/2' }]);
   }
 });
 
