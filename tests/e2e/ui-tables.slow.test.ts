@@ -55,6 +55,8 @@ describeRealGridUi('tables and batches', (ui) => {
     await page.getByLabel('Question', { exact: true }).fill('');
     await page.getByLabel('Files to add').setInputFiles(tabs);
     await page.getByLabel('Prompt', { exact: true }).fill('{Text}');
+    await button('Run').click();
+    await page.getByText('more.txt may be a table or a document').waitFor();
     await page.getByLabel('This file is a table').check();
     await page.getByLabel('New column').fill('team');
     await button('Run').click();
@@ -62,8 +64,19 @@ describeRealGridUi('tables and batches', (ui) => {
     await page.getByLabel('Question', { exact: true }).fill('who?');
     await button('Run').click();
     await page.getByText('3 of 3 rows answered').waitFor();
+    await page.getByText('More options').click();
+    await page.getByLabel('First rows only').fill('2');
+    await button('Download more-answers.csv').waitFor({ state: 'detached' });
+    await button('Run').click();
+    await page.getByText('These are the first rows only').waitFor();
+    await button('Add a question').click();
+    await page.getByLabel('Choices').nth(1).fill('yes, no');
+    await button('Run').click();
+    await page.getByText('Write the question for the column "answer"').waitFor();
 
+    // A restored limit is visible.
     await page.reload();
+    await page.getByLabel('First rows only').fill('');
     const texts = { 'a.txt': 'a', 'desktop.ini': 'x', 'files-answers.csv': 'file,answer,error\r\na.txt,A,\r\n' };
     const selected = Object.entries(texts).map(([name, text]) => ({ name, mimeType: 'text/plain', buffer: Buffer.from(text) }));
     await page.getByLabel('Files to add').setInputFiles(selected);

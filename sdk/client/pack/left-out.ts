@@ -45,6 +45,8 @@ export function reportedLeftOut(leftOut: readonly LeftOut[], isChecked: boolean)
 export function unreadableReason(error: unknown): string {
   const { code, path = '' } = error as NodeJS.ErrnoException;
   if (code === 'EACCES' || code === 'EPERM') return 'may not be read';
+  // A browser cannot read the new contents.
+  if (code === 'CONFLICT') return 'was changed or removed after it was added, and must be added again';
   if (code === 'EISDIR') return 'is a folder, not a file';
   if (code === 'ENOENT' && path.includes('\ufffd')) return 'has a name that is not UTF-8';
   return code === 'ENOENT' ? 'does not exist' : `cannot be read (${code ?? String(error)})`;

@@ -1,6 +1,6 @@
 <script lang="ts">
   import { proxy } from 'comlink';
-  import { onDestroy, onMount } from 'svelte';
+  import { onDestroy, untrack } from 'svelte';
 
   import { generatesText, type ModelKind } from '#contract/inference/model-kind.ts';
   import { ifPossible } from '#runtime/errors.ts';
@@ -38,13 +38,14 @@
   const questions = $state([{ column: '', text: '', choices: '' }]);
   // A run continues only with the same texts, so they last as long as the tab.
   const draftName = $derived(`corpgrid.table.${key.slice(-6)}.${model}`);
-  onMount(() => {
-    const [savedForm, savedQuestions] = ifPossible(() => JSON.parse(sessionStorage.getItem(draftName) ?? '') as unknown[]) ?? [];
-    Object.assign(form, savedForm, { isTable: false, areDocuments: false });
-    Object.assign(questions, savedQuestions);
-  });
+  const [savedForm, savedQuestions] = ifPossible(() => JSON.parse(sessionStorage.getItem(untrack(() => draftName)) ?? '') as unknown[]) ?? [];
+  Object.assign(form, savedForm, { isTable: false, areDocuments: false });
+  Object.assign(questions, savedQuestions);
+  const hasOptions = $derived(form.limit !== null || form.maxTokens !== null || form.schema !== '' || form.truncate || (kind === undefined && form.query !== ''));
+  /** A result is shown only beside the settings that it was made with. */
+  const settings = $derived(JSON.stringify([model, form, questions.filter(({ column, text, choices }) => column + text + choices !== '')]));
   let step = $state<string | null>(null);
-  let result = $state.raw<(AnsweredTable & { name: string; input: typeof files }) | null>(null);
+  let result = $state.raw<(AnsweredTable & { name: string; input: typeof files; settings: string }) | null>(null);
   let task: UploadTask<TableRunner> | null = null;
   onDestroy(() => task?.close());
 
@@ -53,11 +54,19 @@
   const isHidden = (path: string): boolean => /(^|\/)\./.test(path) && (path.includes('/') || !HIDDEN_DOCUMENT.test(path));
   const shown = $derived(files.map(({ path }) => path).filter((path) => !isHidden(path) && !SIDE_FILE.test(path) && !path.endsWith(ANSWERS_SUFFIX)));
   const tableAmongOthers = $derived(shown.length > 1 ? shown.find((path) => TABLE.test(path)) : undefined);
+  const isAmbiguous = $derived(shown.length === 1 && !TABLE.test(shown[0] ?? ''));
+
+  function onchange(next: typeof files): void {
+    const before = shown.join('\n');
+    files = next;
+    if (shown.join('\n') !== before) Object.assign(form, { isTable: false, areDocuments: false });
+  }
 
   function sourceOf(): TableSource {
     const [first] = shown;
     if (first === undefined) throw refusal('Add a table or some text files first.');
     if (tableAmongOthers !== undefined && !form.areDocuments) throw refusal(`${tableAmongOthers} is a table. Add it without other files, or choose "Each file is one row".`);
+    if (isAmbiguous && form.isTable === form.areDocuments) throw refusal(`${first} may be a table or a document. Choose either "This file is a table with a header" or "Each file is one row".`);
     if (shown.length === 1 && (form.isTable || TABLE.test(first))) return /\.(jsonl|ndjson)$/i.test(first) ? { jsonl: first } : { csv: first };
     // A named file is sent without a check, and a table among documents may be an earlier result.
     return { each: ['**', ...shown.filter((path) => !path.includes('/') && !TABLE.test(path))] };
@@ -66,7 +75,9 @@
   function flagsOf(source: TableSource): TableFlags {
     for (const { column, text, choices } of questions) {
       if (column.includes('=')) throw refusal(`The name of the column "${column}" cannot contain "=".`);
-      if (column.trim() && !(text + choices).trim()) throw refusal(`Write the question for the column "${column}".`);
+      // The prompt is the question only if there is no other.
+      const needsText = choices.trim() ? questions.some((other) => other.text.trim()) : column.trim() !== '';
+      if (needsText && !text.trim()) throw refusal(`Write the question for the column "${column.trim() || 'answer'}".`);
     }
     const pairs = (field: 'text' | 'choices'): string[] => questions.flatMap((each) => (each[field].trim() ? `${each.column.trim() || 'answer'}=${each[field]}` : []));
     const texts = { prompt: form.prompt || undefined, query: form.query || undefined, schema: form.schema.trim() ? SCHEMA_FILE : undefined };
@@ -80,14 +91,14 @@
     const format = 'jsonl' in source || kind === 'embeddings' ? 'jsonl' : 'csv';
     const name = `${only.replace(/^.*\/|\.\w+$/g, '') || 'files'}-answers.${format === 'csv' && /\.tsv$/i.test(only) ? 'tsv' : format}`;
     const all = form.schema.trim() ? [...files, { path: SCHEMA_FILE, file: new File([form.schema], SCHEMA_FILE) }] : files;
-    const input = files;
+    const origin = { input: files, settings };
     ifPossible(() => sessionStorage.setItem(draftName, JSON.stringify([form, questions])));
     result = null;
     step = 'reading the files';
     task = new UploadTask<TableRunner>(new Worker(new URL('../../worker/table.worker.ts', import.meta.url), { type: 'module' }));
     try {
       const onProgress = proxy((text: string) => void (step &&= text));
-      result = { name, input, ...(await task.call((remote) => remote.run(key, all, flags, format, onProgress), (path) => LABELS[path] ?? 'Files')) };
+      result = { name, ...origin, ...(await task.call((remote) => remote.run(key, all, flags, format, onProgress), (path) => LABELS[path] ?? 'Files')) };
     } catch (failure) {
       if (!isCancellation(failure)) throw failure;
     } finally {
@@ -99,10 +110,11 @@
 
 <Section title="Run on a table" hint="The same table comes back with the answers. A second run sends only new and failed rows.">
   <Form submit="Run" onsubmit={run}>
-    <FileDrop {files} hint="One CSV or JSONL table, or text files that become one row each. Add them again after a change." onchange={(next) => (files = next)} />
-    {#if shown.length === 1 && !TABLE.test(shown[0] ?? '')}
-      <CheckField label="This file is a table with a header" hint="Otherwise the whole file is one row." bind:checked={form.isTable} />
-    {:else if tableAmongOthers !== undefined}
+    <FileDrop {files} hint="One CSV or JSONL table, or text files that become one row each. Add them again after a change." {onchange} />
+    {#if isAmbiguous}
+      <CheckField label="This file is a table with a header" bind:checked={form.isTable} />
+    {/if}
+    {#if isAmbiguous || tableAmongOthers !== undefined}
       <CheckField label="Each file is one row" hint="A table is then one text too." bind:checked={form.areDocuments} />
     {/if}
     <TextField label="Prompt" rows={2} bind:value={form.prompt} hint={'What the model reads of a row. {Text} stands for the column Text, and {text} for the text of a file. \\{ is a plain brace.'} />
@@ -118,7 +130,7 @@
     {:else if kind === 'rerank'}
       <TextField label="Query" required bind:value={form.query} />
     {/if}
-    <Fold title="More options">
+    <Fold title="More options" open={hasOptions}>
       <NumberField label="First rows only" min={1} step={1} placeholder="all" bind:value={form.limit} />
       {#if generatesText(kind)}
         <NumberField label="Tokens of an answer" min={1} step={1} placeholder="1024" bind:value={form.maxTokens} />
@@ -135,10 +147,11 @@
         <p>{step}</p>
         <p class="quiet">If you leave, the batch continues. Run the same form again to get its table.</p>
       </Notice>
-    {:else if result !== null && result.input === files}
+    {:else if result !== null && result.input === files && result.settings === settings}
       {const { name, content, rows, failed, reused, notes } = $derived(result)}
       <Notice tone={failed === 0 ? 'good' : 'bad'} role="status">
         <p><b>{count(rows - failed)} of {counted(rows, 'row')} answered</b>{reused === 0 ? '' : ` (${counted(reused, 'answer')} reused)`}</p>
+        {#if rows === form.limit}<p>These are the first rows only. For all rows, clear that field under “More options”.</p>{/if}
         {#each notes as note, at (at)}<p>{note}</p>{/each}
         <p><Button onclick={() => saveFile(name, content)}>Download {name}</Button></p>
       </Notice>
