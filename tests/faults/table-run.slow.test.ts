@@ -97,6 +97,27 @@ it('a table keeps what is private or excluded, and another question does not cos
   expect(stdout).toBe('file,answer,error\r\na.txt,A,\r\n');
 });
 
+it('a table survives a slower run, and a folder’s private files stay private', async () => {
+  const upstream = await echoUpstream((prompt) => prompt.endsWith('Slow?'));
+  const grid = await startTestGrid();
+  await grid.startAgent('a', { more: ['--upstream', upstream.url] });
+  await waitUntil('the model is offered', async () => (await grid.client.models()).length > 0);
+  const { corpgrid, folder } = await userFolder(grid, { 'in.csv': 'id,Text\n1,a\n', 'docs/a.txt': 'a', 'docs/private/s.txt': 's' });
+  const slow = corpgrid(...COMMAND, '--ask', 'slow=Slow?');
+  await waitUntil('the request is in flight', () => upstream.held.length > 0);
+  expect(await corpgrid(...COMMAND, '--ask', 'fast=Fast?')).toMatchObject({ code: 0 });
+  upstream.release();
+  expect(await slow).toMatchObject({ code: 0 });
+  for (const name of ['out.csv', 'out.csv.answers'])
+    expect(await readFile(path.join(folder, 'replaced-table', name), 'utf8')).toContain('FAST?');
+
+  const run = (...more: string[]) => corpgrid('batches', 'run', '--model', 'echo', '--each', 'docs', '--table', 'docs.csv', ...more);
+  await chmod(path.join(folder, 'docs/private/s.txt'), 0o600);
+  expect(await run('--exclude', 'private/*')).toMatchObject({ code: 0, stderr: expect.stringContaining('1 of 1 row') });
+  expect(await run()).toMatchObject({ code: 0, stderr: expect.not.stringContaining('moved') });
+  for (const name of ['docs.csv', 'docs.csv.answers']) expect((await stat(path.join(folder, name))).mode & 0o777).toBe(0o600);
+});
+
 it('the fingerprint follows the weights of an upstream and the length of truncated texts', async () => {
   const upstream = await echoUpstream(() => false);
   const grid = await startTestGrid();

@@ -1,4 +1,4 @@
-import { createReadStream, existsSync, realpathSync, statSync } from 'node:fs';
+import { copyFileSync, createReadStream, existsSync, realpathSync, statSync } from 'node:fs';
 import path from 'node:path';
 import { Readable } from 'node:stream';
 
@@ -15,13 +15,14 @@ import { follow } from '#sdk/client/follow.ts';
 import { counted } from '#sdk/client/pack/amounts.ts';
 import { Packing } from '#sdk/client/pack/packing.ts';
 import { readLines } from '#sdk/client/pack/read-lines.ts';
+import { commonReaders, type Readers, readersOf } from '#sdk/client/readers.ts';
 import type { MovedAside } from '#sdk/client/results/earlier-results.ts';
-import { excludesOfFlag } from '#sdk/client/run-flags/job-of-flags.ts';
 import { badFlag } from '#sdk/client/run-flags/units.ts';
 import { saveFile } from '#sdk/client/save-file.ts';
 
 import { interruptible } from '../interruptible.ts';
 import { clientOf, type GridOptions } from '../settings.ts';
+import { excludesOf } from './batch-excludes.ts';
 import { redirectionOf } from './run/destinations.ts';
 import { saveTable, TO_STDOUT } from './write-table.ts';
 
@@ -31,12 +32,6 @@ export interface TableOptions extends GridOptions, TableFlags {
   readonly table?: string | undefined;
   readonly exclude?: readonly string[] | undefined;
   readonly wait: boolean;
-}
-
-/** With the added columns and the number of answered rows of the table beside it. */
-interface AnswersFile extends StoredAnswers {
-  readonly columns?: readonly string[];
-  readonly answered?: number;
 }
 
 function formatOf({ table = TO_STDOUT, jsonl }: TableOptions): TableFormat {
@@ -63,9 +58,9 @@ function answersFileOf({ table = TO_STDOUT, csv, jsonl, json }: TableOptions): s
 }
 
 /** The first line of the file has all but the answers, and each other line has an id and its answer. */
-async function readAnswers(file: string | null): Promise<AnswersFile> {
+async function readAnswers(file: string | null): Promise<StoredAnswers> {
   const answers = new Map<string, string>();
-  let head: Omit<AnswersFile, 'answers'> | undefined;
+  let head: Omit<StoredAnswers, 'answers'> | undefined;
   try {
     for await (const lines of file === null || !existsSync(file)
       ? []
@@ -73,19 +68,19 @@ async function readAnswers(file: string | null): Promise<AnswersFile> {
       head ??= JSON.parse(lines.shift() ?? '') as typeof head;
       for (const line of lines) answers.set(...(JSON.parse(line) as [string, string]));
     }
-    return { ...head, batches: head === undefined ? [] : [...head.batches], answers };
+    return { batches: head === undefined ? [] : [...head.batches], answers };
   } catch {
     throw badFlag('--table', `${file} does not have the answers of an earlier run`, 'move it away, or name another table');
   }
 }
 
-async function saveAnswers(file: string | null, { answers, ...head }: AnswersFile, allowed: number): Promise<void> {
+async function saveAnswers(file: string | null, { answers, ...head }: StoredAnswers, readers: Readers): Promise<void> {
   async function* blocks(): AsyncGenerator<Uint8Array> {
     const lines = [JSON.stringify(head)];
     for (const entry of answers) if (lines.push(JSON.stringify(entry)) === 1_000) yield Buffer.from(`${lines.splice(0).join('\n')}\n`);
     if (lines.length > 0) yield Buffer.from(`${lines.join('\n')}\n`);
   }
-  if (file !== null) await saveFile(file, blocks(), '--table', allowed);
+  if (file !== null) await saveFile(file, blocks(), '--table', readers);
 }
 
 export async function runOnTable(options: TableOptions): Promise<void> {
@@ -94,16 +89,16 @@ export async function runOnTable(options: TableOptions): Promise<void> {
   const format = formatOf(options);
   const answersFile = answersFileOf(options);
   const stored = await readAnswers(answersFile);
-  // The answers are as private as their table, and a new table is as private as its input.
-  const original = [table, options.csv, options.jsonl, ...(options.each ?? [])].find((file) => file !== undefined && existsSync(file));
-  const allowed = original === undefined ? 0o777 : (statSync(original).mode & 0o777) | 0o600;
   const api = clientOf(options);
   const folder = realpathSync('.');
   // A pattern of `--each` may match the files that this command writes.
   const own = [...(answersFile === null ? [] : [table]), ...[1, 2].flatMap(redirectionOf)]
     .map((file) => path.relative(folder, file).replaceAll(path.sep, '/'))
     .map((file) => (file.startsWith('../') ? '' : '/') + escapeGlob(file));
-  const packing = new Packing(folder, { fromFlags: true, exclude: [...exclude.flatMap((pattern) => excludesOfFlag(pattern)), ...own] });
+  const packing = new Packing(folder, { fromFlags: true, exclude: [...(await excludesOf(folder, options.each ?? [], exclude)), ...own] });
+  let readers: Readers = 'nobody';
+  // The table is as private as its inputs, and the answers as private as the table.
+  const answerReaders = (): Readers => commonReaders(readers, readersOf(existsSync(table) ? [table] : [], table + ANSWERS_SUFFIX));
   await interruptible(async (signal) => {
     const run = await withProgress(async (progress) => {
       const { onProgress: _onState, ...listener } = listenerOf(progress, String);
@@ -114,8 +109,9 @@ export async function runOnTable(options: TableOptions): Promise<void> {
       };
       const planned = await planTable(host, packing, options);
       for (const warning of packing.warnings) note(`warning: ${warning}`);
+      readers = readersOf(packing.locations, table);
       // A folder that cannot be written must fail before the work.
-      if (stored.answers.size === 0) await saveAnswers(answersFile, stored, allowed);
+      if (stored.answers.size === 0) await saveAnswers(answersFile, stored, answerReaders());
       try {
         await planned.start(stored);
         if (options.wait) await planned.finish();
@@ -127,15 +123,12 @@ export async function runOnTable(options: TableOptions): Promise<void> {
       return planned;
     });
     if (!options.wait && run.batches.length > 0) return printResult(options, summaryOf(run), wayBack(run));
+    const saved = await saveTable(table, Readable.from(run.bytes(format)), signal, { readers, contents: run.contents() });
+    if (answersFile !== null && saved.edited !== undefined && existsSync(answersFile))
+      copyFileSync(answersFile, path.join(saved.edited.folder, path.basename(answersFile)));
     // A trial on the first rows must not drop the answers of the others.
     const kept = limit === undefined ? run.stored : { ...stored, answers: new Map([...stored.answers, ...run.stored.answers]) };
-    const columns = run.addedNames();
-    const answered = run.rows - run.failures().length;
-    // An input may lose rows, but a trial, a failure or another question must not cost the earlier table.
-    const hasFewer = (limit !== undefined || answered < run.rows) && answered < (stored.answered ?? 0);
-    const keepsEarlier = hasFewer || stored.columns?.some((name) => !columns.includes(name)) === true;
-    await saveAnswers(answersFile, { ...kept, columns, answered }, allowed);
-    const saved = await saveTable(table, Readable.from(run.bytes(format)), signal, { allowed, keepsEarlier });
+    await saveAnswers(answersFile, kept, answerReaders());
     report(run, options, saved);
   });
 }

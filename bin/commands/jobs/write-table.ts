@@ -12,6 +12,7 @@ import { sha256Hex } from '#runtime/identity/digest.ts';
 import { throughRestarts } from '#sdk/client/follow.ts';
 import { bytesOf, type GridClient } from '#sdk/client/grid-client.ts';
 import { counted } from '#sdk/client/pack/amounts.ts';
+import type { Readers } from '#sdk/client/readers.ts';
 import type { MovedAside } from '#sdk/client/results/earlier-results.ts';
 import { badFlag } from '#sdk/client/run-flags/units.ts';
 import { saveFile } from '#sdk/client/save-file.ts';
@@ -55,15 +56,20 @@ export function checkTableFile(file: string): void {
 const recordOf = (file: string): string => sha256Hex(Buffer.from(`table in ${realpathSync(file)}`));
 
 /**
- * As in a results folder, a file moves aside unless it is known to be unedited, or has the hash `next`. The client's cache has the hash of
- * what was last written there, so a lost record costs only a spare copy.
+ * As in a results folder, a file moves aside unless it has the hash `next`, or is known to be unedited and to have nothing but `contents`.
+ * The client's cache has the hash and the contents of what was last written there, so a lost record costs only a spare copy.
  */
-async function makeRoom(file: string, next?: string, keepsEarlier = false): Promise<MovedAside> {
+async function makeRoom(file: string, next?: string, contents?: ReadonlySet<string>): Promise<MovedAside> {
   const found = statSync(file, { throwIfNoEntry: false });
   if (found?.isFile() !== true || found.size === 0) return {};
   const { AsideFolders, versionAt } = await import('#sdk/client/results/earlier-results.ts');
   const { dir, base } = path.parse(realpathSync(file));
-  if ([keepsEarlier ? null : readScan(recordOf(file)), next].includes(await versionAt(path.join(dir, base)))) return {};
+  const [written, ...earlier] = readScan(recordOf(file))?.split('\n') ?? [];
+  const isSpare = earlier.every((digest) => contents?.has(digest));
+  const version = await versionAt(path.join(dir, base));
+  // Another run or an editor may have written meanwhile.
+  if (statSync(file, { throwIfNoEntry: false })?.ctimeMs !== found.ctimeMs) return makeRoom(file, next, contents);
+  if (version === next || (isSpare && version === written)) return {};
   return { edited: { files: 1, folder: path.join(dir, await new AsideFolders(dir, []).move(base, 'replaced', 'table')) } };
 }
 
@@ -74,12 +80,19 @@ export async function removeTable(file: string): Promise<MovedAside> {
   return moved;
 }
 
-/** Writes a table of any command. With `keepsEarlier`, an unedited one moves aside too. The other options are those of `saveFile`. */
+interface SaveOptions {
+  readonly option?: string;
+  readonly readers?: Readers;
+  /** Digests of the parts that the grid cannot supply again. Only a table with all of them replaces this one without a copy. */
+  readonly contents?: ReadonlySet<string>;
+}
+
+/** Writes a table of any command with `saveFile`. */
 export async function saveTable(
   file: string,
   chunks: AsyncIterable<Uint8Array>,
   signal: AbortSignal,
-  { option = '--table', allowed = 0o777, keepsEarlier = false } = {},
+  { option = '--table', readers, contents }: SaveOptions = {},
 ): Promise<MovedAside & { file: string }> {
   if (file === TO_STDOUT) return writeToStdout(chunks, signal).then(() => ({ file }));
   const hash = createHash('sha256');
@@ -90,10 +103,10 @@ export async function saveTable(
       yield chunk;
     }
     // The new table is complete now, and about to take the place.
-    moved = await makeRoom(file, hash.copy().digest('hex'), keepsEarlier);
+    moved = await makeRoom(file, hash.copy().digest('hex'), contents);
   }
-  await saveFile(file, content(), option, allowed);
-  if (statSync(file).isFile()) writeScan(recordOf(file), hash.digest('hex'));
+  await saveFile(file, content(), option, readers);
+  if (statSync(file).isFile()) writeScan(recordOf(file), [hash.digest('hex'), ...(contents ?? [])].join('\n'));
   return { file: path.resolve(file), ...moved };
 }
 

@@ -8,7 +8,7 @@ import { findEach, placeOf } from '../pack/find-inputs.ts';
 import { type LeftOut, REASONS, unreadableReason } from '../pack/left-out.ts';
 import { type Packing, TOOL_FILE, withPath } from '../pack/packing.ts';
 import { readWhole } from '../pack/read-lines.ts';
-import { isFolder } from '../pack/walk-files.ts';
+import { type FoundFile, isFolder } from '../pack/walk-files.ts';
 import { withholdSecrets } from '../pack/workdir/withhold.ts';
 import type { InputRow } from './input-row.ts';
 import { ANSWERS_SUFFIX, HIDDEN_DOCUMENT, SIDE_FILE } from './side-files.ts';
@@ -22,18 +22,26 @@ const OMIT = `to omit it, remove it${system === 'browser' ? '' : ' or add --excl
 const DECIDE = `to send it, ${SEND}; ${OMIT}`;
 const SENT_IF_NAMED: ReadonlySet<string> = new Set([REASONS.hidden, REASONS.letterCase, REASONS.link]);
 
-/** @throws GridError BAD_SPEC if no file matches */
-export async function readFileRows(packing: Packing, given: readonly string[]): Promise<InputRow[]> {
-  const locationOf = (file: string): string => path.resolve(packing.folder, file);
-  const patterns = given.map((each) => (each.endsWith('/') || isFolder(locationOf(each)) ? `${each.replace(/\/$/, '')}/**` : each));
-  const found = await findEach(packing, patterns).catch((error: unknown) => {
+function patternsOf({ folder }: Packing, given: readonly string[]): string[] {
+  return given.map((each) => (each.endsWith('/') || isFolder(path.resolve(folder, each)) ? `${each.replace(/\/$/, '')}/**` : each));
+}
+
+/** The matches of `--each`. @throws GridError BAD_SPEC if there is none */
+export function findDocuments(packing: Packing, given: readonly string[]): Promise<FoundFile[]> {
+  return findEach(packing, patternsOf(packing, given)).catch((error: unknown) => {
     if (!(error instanceof GridError)) throw error;
     if (!packing.leftOut.some(({ reason }) => reason === REASONS.folder)) throw withPath(error, '--each');
     throw new GridError(error.code, error.message, { path: '--each', fix: 'for the files in these folders, end the pattern with /' });
   });
-  const named = new Set(patterns.map((pattern) => placeOf(packing, locationOf(pattern))));
-  const isSideFile = (file: string): boolean =>
-    TOOL_FILE.test(file) || SIDE_FILE.test(file) || packing.locations.includes(locationOf(file));
+}
+
+/** Adds the files of the rows to `packing.locations`. @throws GridError BAD_SPEC if no file matches */
+export async function readFileRows(packing: Packing, given: readonly string[]): Promise<InputRow[]> {
+  const locationOf = (file: string): string => path.resolve(packing.folder, file);
+  const found = await findDocuments(packing, given);
+  const named = new Set(patternsOf(packing, given).map((pattern) => placeOf(packing, locationOf(pattern))));
+  const options = new Set(packing.locations);
+  const isSideFile = (file: string): boolean => TOOL_FILE.test(file) || SIDE_FILE.test(file) || options.has(locationOf(file));
   const mayBeMeant = ({ path: file, reason }: LeftOut): boolean =>
     (reason === REASONS.hidden ? HIDDEN_DOCUMENT.test(file) : reason !== REASONS.folder) && !isSideFile(file) && !packing.excludes(file);
   const missed = packing.leftOut
@@ -49,6 +57,7 @@ export async function readFileRows(packing: Packing, given: readonly string[]): 
     const isAtPlace = ifPossible(() => realpathSync(locationOf(place)) === realpathSync(location)) === true;
     const file = isAtPlace ? place : path.relative(packing.folder, location).replaceAll(path.sep, '/');
     const row = rowOf(file);
+    packing.locations.push(location);
     try {
       if (secrets.has(place)) throw new GridError('BAD_SPEC', `the file looks secret; ${DECIDE}`);
       if (size > MAX_BATCH_LINE_BYTES) throw new GridError('TOO_LARGE', `the file is larger than ${sizeText(MAX_BATCH_LINE_BYTES)}`);

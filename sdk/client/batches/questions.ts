@@ -50,7 +50,7 @@ export interface Questions {
 /** The code of a failure that more tokens may fix. */
 export const CUT = 'cut';
 export const DEFAULT_MAX_TOKENS = 1024;
-const DEFAULT_COLUMN = 'answer';
+export const DEFAULT_COLUMN = 'answer';
 /** Other text between braces, such as an example of JSON, stays as it is, unless it resembles a placeholder. */
 const NAME = /^[\p{L}\p{N}_][^":,]*$/u;
 /** As in `{Price:.2f}` and `{row["Text"]}`. */
@@ -222,7 +222,6 @@ export function rowFiller(
     placeholdersOf({ prompt })
       .map(positionOf)
       .filter((at) => names[at] !== undefined);
-  const inPrompt = positionsIn(flags.prompt);
   const isContent = (at: number): boolean => !labels.includes(names[at] ?? '');
   for (const question of questions.all) {
     const templates: string[] = [];
@@ -239,6 +238,6 @@ export function rowFiller(
       const contents = positions.filter(isContent);
       return contents.length > 0 && contents.every((at) => values[at]?.trim() === '');
     }
-    return (template) => (isEmpty(inPrompt) || isEmpty(positionsIn(template)) ? '' : template.replaceAll(BRACES, filled));
+    return (template) => (isEmpty(positionsIn(template)) ? '' : template.replaceAll(BRACES, filled));
   };
 }

@@ -12,7 +12,16 @@ import { badFlag } from '../run-flags/units.ts';
 import { type InputTable, readInputTable, sourceOf, type TableSource } from './input-table.ts';
 import { freeNames, tableBytes, type TableFormat } from './output-table.ts';
 import { hasEnded, problemLines, progressMeter } from './progress.ts';
-import { answerOf, placeholdersOf, type Question, type QuestionFlags, type Questions, questionsOf, rowFiller } from './questions.ts';
+import {
+  answerOf,
+  DEFAULT_COLUMN,
+  placeholdersOf,
+  type Question,
+  type QuestionFlags,
+  type Questions,
+  questionsOf,
+  rowFiller,
+} from './questions.ts';
 import { type Failure, failureLines, failureOf, linesOfFile, type ResponseLine } from './responses.ts';
 
 /**
@@ -203,9 +212,12 @@ export class TableRun {
     if (notes.length === 0) return [];
     if (!generatesText(kind ?? undefined) && failures.some(({ code }) => code === 'context_length_exceeded'))
       notes.push('to use only the start of a long text, add --truncate, or choose "Truncate long texts" in the form');
-    notes.push(`the column "${this.addedNames().at(-1)}" has each reason. A second run sends only new and failed rows`);
+    notes.push(`the column "${this.#addedNames().at(-1)}" has each reason. A second run sends only new and failed rows`);
     if (
       kind === null &&
+      // Nobody asks an embedding model questions, and these codes are about a row.
+      this.#plan.questions.all.every(({ columns }) => columns.join() === DEFAULT_COLUMN) &&
+      !failures.some(({ code }) => code === 'context_length_exceeded' || code === 'content_filter') &&
       this.batches.length > 0 &&
       this.batches.every(({ status, output_file_id: file }) => status === 'completed' && file === null) &&
       this.#answers.size === 0
@@ -219,7 +231,7 @@ export class TableRun {
     const { table, questions } = this.#plan;
     const scores = questions.endpoint === BATCH_ENDPOINTS.rerank && asRelevances(Array.from(this.#answers.values(), Number));
     const answers = scores ? new Map(Array.from(this.#answers.keys(), (id, at) => [id, String(scores[at])])) : this.#answers;
-    return tableBytes(table, format, this.addedNames(), (row) => {
+    return tableBytes(table, format, this.#addedNames(), (row) => {
       const ids = this.#rows[row];
       const cells = questions.all.flatMap((question, at) => {
         const answer = typeof ids === 'object' ? answers.get(ids[at] ?? '') : undefined;
@@ -230,8 +242,21 @@ export class TableRun {
     });
   }
 
+  /** A digest of each answer in `bytes`, with its row and its columns. */
+  contents(): Set<string> {
+    const { table, questions } = this.#plan;
+    const digests = new Set<string>();
+    for (const [row, ids] of this.#rows.entries()) {
+      for (const [at, id] of typeof ids === 'string' ? [] : ids.entries()) {
+        const answer = this.#answers.get(id);
+        if (answer !== undefined) digests.add(digestOf(table.csv?.head, table.rows[row]?.text, questions.all[at]?.columns, answer));
+      }
+    }
+    return digests;
+  }
+
   /** The columns that `bytes` adds. */
-  addedNames(): string[] {
+  #addedNames(): string[] {
     const { table, questions } = this.#plan;
     return freeNames([...questions.all.flatMap(({ columns }) => columns), 'error'], table);
   }

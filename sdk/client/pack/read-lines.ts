@@ -143,6 +143,10 @@ function utf16Of(head: Buffer, name: string): 'utf-16le' | 'utf-16be' | null {
 /** Bytes that Windows-1252 does not define, or a run of four non-ASCII characters other than quotes, dashes and spaces. */
 const NOT_WESTERN = /[\x81\x8d\x8f\x90\x9d]|[\x80-\x83\x86-\x8c\xa1-\xaa\xac-\xba\xbc-\xff]{4}/;
 
+const UTF8_SEQUENCE = /[\xc2-\xdf][\x80-\xbf]|[\xe0-\xef][\x80-\xbf]{2}|[\xf0-\xf4][\x80-\xbf]{3}/g;
+/** A letter before punctuation, as in `Fuß“`, is UTF-8 by chance. `Â`, `Ã` and `â` are not, because they start its most common characters. */
+const WORD_END = /^[^\xc2\xc3\xe2][\x85\x91-\x97\x99\xa0\xab\xae\xb0\xb2-\xb4\xb7\xb9\xbb]+$/;
+
 /** Decodes blocks of whole lines. The first line that is not ASCII decides between UTF-8 and Windows-1252. */
 class LineDecoder {
   /** The number of the next line, from 1. */
@@ -180,6 +184,8 @@ class LineDecoder {
     }
     if (first.isUtf8) return bytes.toString('utf8');
     if (NOT_WESTERN.test(latin1)) throw refuse('is neither UTF-8 nor Windows-1252');
+    if (latin1.match(UTF8_SEQUENCE)?.some((sequence) => !WORD_END.test(sequence)) === true)
+      throw refuse('is UTF-8 only in part: a character is cut off, or the file mixes encodings');
     const text = new TextDecoder('windows-1252').decode(bytes);
     if (first.line === this.line) {
       const at = latin1.search(/[\x80-\xff]/);

@@ -1,10 +1,11 @@
 import { execFileSync } from 'node:child_process';
 import { constants } from 'node:fs';
-import { lstat, open, readdir, readFile, symlink, writeFile } from 'node:fs/promises';
+import { chmod, chown, lstat, mkdir, open, readdir, readFile, symlink, writeFile } from 'node:fs/promises';
 import path from 'node:path';
 
 import { describe, expect, it } from 'vitest';
 
+import { readersOf } from '#sdk/client/readers.ts';
 import { saveFile } from '#sdk/client/save-file.ts';
 import { temporaryFolder } from '#tests/support/temporary-folder.ts';
 
@@ -19,6 +20,44 @@ it('creates the folder, and keeps the existing file if the content is interrupte
   await expect(saveFile(file, broken(), '--out')).rejects.toMatchObject({ code: 'BAD_REQUEST', path: '--out' });
   expect(await readFile(file, 'utf8')).toBe('old');
   expect(await readdir(path.dirname(file))).toEqual(['file']);
+});
+
+// Windows has no modes.
+describe.runIf(process.platform !== 'win32')('a saved file is as private as its sources', () => {
+  it.each([
+    [0o755, 0o644, 0o664],
+    [0o755, 0o640, 0o660],
+    [0o750, 0o644, 0o660],
+    [0o755, 0o600, 0o600],
+    [0o700, 0o644, 0o600],
+  ])('with a folder of mode %i and a file of mode %i', async (folderMode, fileMode, expected) => {
+    const folder = await temporaryFolder('save');
+    const [inner, source, file] = ['in', 'in/source', 'file'].map((name) => path.join(folder, name));
+    await mkdir(inner);
+    for (const each of [source, file]) await writeFile(each, 'old');
+    await Promise.all([chmod(inner, folderMode), chmod(source, fileMode), chmod(file, 0o664)]);
+    await saveFile(file, 'new', '--table', readersOf([source], file));
+    expect((await lstat(file)).mode & 0o777).toBe(expected);
+  });
+
+  it('and gives no other group the permissions of theirs', async () => {
+    const file = path.join(await temporaryFolder('save'), 'file');
+    await writeFile(file, '');
+    await chmod(file, 0o640);
+    const { gid } = await lstat(file);
+    await saveFile(file, 'new', '--table', gid + 1);
+    expect(await lstat(file)).toMatchObject({ gid, mode: constants.S_IFREG | 0o600 });
+
+    // Only root may choose any group.
+    await saveFile(`${file}2`, 'new', '--table', gid + 1);
+    const mayChange = await chown(file, -1, gid + 1).then(
+      () => true,
+      () => false,
+    );
+    await saveFile(file, 'newer', '--table');
+    for (const each of [file, `${file}2`])
+      expect(await lstat(each)).toMatchObject(mayChange ? { gid: gid + 1 } : { mode: constants.S_IFREG | 0o600 });
+  });
 });
 
 // Windows has no named pipes in its file system, and restricts who may create links.

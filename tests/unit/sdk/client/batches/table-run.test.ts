@@ -2,78 +2,15 @@ import { symlink } from 'node:fs/promises';
 
 import { describe, expect, it } from 'vitest';
 
-import type { ModelKind } from '#contract/inference/model-kind.ts';
 import { MAX_BATCH_LINE_BYTES, MAX_BATCH_LINES } from '#contract/inference/batch-limits.ts';
 import { asRelevances } from '#contract/inference/relevance.ts';
 import { GridError } from '#runtime/errors.ts';
 import type { Batch } from '#sdk/client/api/models.ts';
-import type { TableFormat } from '#sdk/client/batches/output-table.ts';
 import { progressMeter } from '#sdk/client/batches/progress.ts';
-import { planTable, type StoredAnswers, type TableFlags, type TableHost } from '#sdk/client/batches/table-run.ts';
-import { Packing } from '#sdk/client/pack/packing.ts';
+import type { TableFlags } from '#sdk/client/batches/table-run.ts';
+import { fakeGrid, promptOf, said } from '#tests/support/fake-batch-grid.ts';
 import { writeFiles } from '#tests/support/file-sets.ts';
 import { temporaryFolder } from '#tests/support/temporary-folder.ts';
-
-interface Body {
-  readonly messages?: { content: string }[];
-}
-const said = (content: string, reason = 'stop'): object => ({ choices: [{ finish_reason: reason, message: { content } }] });
-const promptOf = (body: Body): string => body.messages?.[0]?.content ?? '';
-
-/** The batch API in memory. A batch runs when it is polled. */
-function fakeGrid(reply: (body: Body) => object = (body) => said(promptOf(body).toUpperCase()), kind: ModelKind | null = 'chat') {
-  const files: string[] = [];
-  const batches: Batch[] = [];
-  const grid = { fingerprint: 'one', context: 256, losesResponse: false, reply, files, batches, sent: [] as Body[] };
-  const store = (lines: object[]): string | null =>
-    lines.length === 0 ? null : String(files.push(lines.map((line) => JSON.stringify(line)).join('\n')) - 1);
-  const api: TableHost['api'] = {
-    callableModel: async (id) => ({ id, kind, fingerprint: grid.fingerprint, context_length: grid.context }),
-    addFile: async (form) => ({ id: String(files.push(await (form.get('file') as Blob).text()) - 1) }),
-    openFile: async (id) => new Response(files[Number(id)]),
-    batches: async () => ({ data: batches.toReversed() }),
-    async createBatch(order) {
-      const open = { status: 'in_progress', errors: null, output_file_id: null, error_file_id: null, created_at: 0 };
-      batches.push({ ...order, ...open, id: String(batches.length), request_counts: { total: 0, completed: 0, failed: 0 } } as Batch);
-      if (grid.losesResponse) throw new GridError('UNREACHABLE', 'the connection broke');
-      return batches.at(-1) as Batch;
-    },
-    async batch(id) {
-      const batch = batches[Number(id)];
-      if (batch.status === 'completed') return batch;
-      const lines = files[Number(batch.input_file_id)].trim().split('\n');
-      const responses = lines.map((line) => {
-        const { custom_id, body } = JSON.parse(line) as { custom_id: string; body: Body };
-        grid.sent.push(body);
-        return { custom_id, response: { body: grid.reply(body), model_fingerprint: grid.fingerprint }, error: null };
-      });
-      const only = (failed: boolean) => store(responses.filter(({ response }) => 'error' in response.body === failed).reverse());
-      return (batches[Number(id)] = { ...batch, status: 'completed', output_file_id: only(false), error_file_id: only(true) });
-    },
-  };
-  const host: TableHost = { api, follow: (poll) => poll().catch(poll), onProgress() {} };
-
-  async function plan(given: Parameters<typeof writeFiles>[1], flags: Partial<TableFlags>, place?: string) {
-    const folder = place ?? (await temporaryFolder('table'));
-    await writeFiles(folder, given);
-    const source = 't.csv' in given ? { csv: 't.csv', prompt: '{text}' } : 't.jsonl' in given && { jsonl: 't.jsonl', prompt: '{text}' };
-    return planTable(host, new Packing(folder), { model: 'm', ...source, ...flags });
-  }
-  async function run(
-    given: Parameters<typeof plan>[0],
-    flags: Partial<TableFlags> = {},
-    format: TableFormat = 'csv',
-    stored?: StoredAnswers,
-    place?: string,
-  ) {
-    const planned = await plan(given, flags, place);
-    await planned.start(stored);
-    await planned.finish();
-    const bytes = Buffer.concat([...planned.bytes(format)]);
-    return { bytes, text: bytes.toString(), failures: planned.failures(), notes: planned.failureNotes(), stored: planned.stored };
-  }
-  return Object.assign(grid, { api, plan, run });
-}
 
 describe('the table that comes back', () => {
   it.each([
@@ -220,10 +157,24 @@ describe('the table that comes back', () => {
     expect(text).toBe('n,text,a,b,error\n1,,SAY 1,,there is no text for the prompt\n2,b,SAY 2,SAY B,\n');
   });
 
+  it('has an answer if only the question has a value of the row', async () => {
+    const { text } = await fakeGrid().run({ 't.csv': 'n,text\n1,\n' }, { ask: ['a=Say {n}'] });
+    expect(text).toBe('n,text,a,error\n1,,SAY 1,\n');
+  });
+
   it('has scores for a query if the kind of the model is unknown', async () => {
     const grid = fakeGrid((body) => ('query' in body ? { results: [{ relevance_score: 1 }] } : { error: { message: 'no chats' } }), null);
     expect(await grid.run({ 't.csv': 'n,text\n1,a\n' }, { query: 'q' })).toMatchObject({ text: 'n,text,score,error\n1,a,1,\n', notes: [] });
     expect((await grid.run({ 't.csv': 'n,text\n1,a\n' })).notes.at(-1)).toContain('models set m --kind embeddings');
+  });
+
+  it.each([
+    ['content_filter', {}],
+    ['context_length_exceeded', {}],
+    ['invalid', { choices: ['x=a,b'] }],
+  ])('has no advice about the kind of the model after the error %s with %j', async (code, flags) => {
+    const { notes } = await fakeGrid(() => ({ error: { code, message: 'no' } }), null).run({ 't.csv': 'n,text\n1,a\n' }, flags);
+    expect(notes.at(-1)).toContain('A second run');
   });
 
   it('has no advice about the kind of the model after a cancellation', async () => {
@@ -364,6 +315,23 @@ it.each<[string, Partial<TableFlags>, string]>([
   const grid = fakeGrid();
   await expect(grid.run({ 't.csv': csv }, flags)).rejects.toThrow(message);
   expect(grid.files).toEqual([]);
+});
+
+it.each<[string, string, Partial<TableFlags>, boolean]>([
+  ['more rows in another order', 'n,text\n3,c\n2,b\n1,a\n', {}, true],
+  ['a text for the failed row', 'n,text\n1,a\n2,b\n4,d\n', {}, true],
+  ['other rows', 'n,text\n8,a\n9,b\n', {}, false],
+  ['fewer columns', 'text\na\nb\n', {}, false],
+  ['a limit', 'n,text\n1,a\n2,b\n', { limit: 1 }, false],
+  ['other answers', 'n,text\n1,a\n2,b\n', { prompt: 'x {text}' }, false],
+])('a table with %s has the contents of the earlier one, or not', async (_what, csv, flags, hasAll) => {
+  async function contentsOf(text: string, given = {}) {
+    const run = await fakeGrid().plan({ 't.csv': text }, given);
+    await run.start();
+    await run.finish();
+    return run.contents();
+  }
+  expect((await contentsOf(csv, flags)).isSupersetOf(await contentsOf('n,text\n1,a\n2,b\n4,\n'))).toBe(hasAll);
 });
 
 describe('a repeated run', () => {

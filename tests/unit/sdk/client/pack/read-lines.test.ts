@@ -43,9 +43,12 @@ describe('the text reader', () => {
     });
   });
 
-  it.each(['Muñoz', '5 µm', '£5', '1\u00a0000'])('reads %s in a short table that Excel saved as Windows-1252', async (value) => {
-    expect((await read(latin1(`a\r\n${value}\r\n`))).lines).toEqual(['a', value]);
-  });
+  it.each(['Muñoz', '5 µm', '£5', '«CAFÉ»', '»groß«', '1\u00a0000'])(
+    'reads %s in a short table that Excel saved as Windows-1252',
+    async (value) => {
+      expect((await read(latin1(`a\r\n${value}\r\n`))).lines).toEqual(['a', value]);
+    },
+  );
 
   it('drops the byte order marks of joined files, and a final Ctrl-Z', async () => {
     expect((await read(Buffer.from('\ufeffa\r\n\ufeffb\r\n\x1a'))).lines).toEqual(['a', 'b']);
@@ -56,6 +59,10 @@ describe('the text reader', () => {
     ['line 2 of a.txt is UTF-8, unlike line 1: the file mixes encodings', latin1('\xfc\n\xc3\xbc\n')],
     ['line 2 of a.txt is neither UTF-8 nor Windows-1252', latin1('city\n\xcc\xee\xf1\xea\xe2\xe0\n')],
     ['line 1 of a.txt is neither UTF-8 nor Windows-1252', latin1('Z\x81rich\n')],
+    ...['Köln, schö', 'it’s “x”', 'Łódź', 'a 😀 b 😀'].map((text): [string, Buffer] => [
+      expect.stringMatching(/^line 1 of a.txt is (UTF-8 only in part|neither)/),
+      Buffer.from(text).subarray(0, -1),
+    ]),
     ['line 2 of a.txt contains a NUL byte: the file is binary, or mixes UTF-16 with another encoding', latin1('name\na\0b\n')],
     ['a.txt is UTF-16 that is damaged or cut off, in line 2 or later', latin1('\xff\xfea\0\n\0b')],
     ['a.txt is UTF-32', latin1('\xff\xfe\0\0a\0\0\0')],

@@ -1,0 +1,70 @@
+import type { ModelKind } from '#contract/inference/model-kind.ts';
+import { GridError } from '#runtime/errors.ts';
+import type { Batch } from '#sdk/client/api/models.ts';
+import type { TableFormat } from '#sdk/client/batches/output-table.ts';
+import { planTable, type StoredAnswers, type TableFlags, type TableHost } from '#sdk/client/batches/table-run.ts';
+import { Packing } from '#sdk/client/pack/packing.ts';
+
+import { writeFiles } from './file-sets.ts';
+import { temporaryFolder } from './temporary-folder.ts';
+
+interface Body {
+  readonly messages?: { content: string }[];
+}
+export const said = (content: string, reason = 'stop'): object => ({ choices: [{ finish_reason: reason, message: { content } }] });
+export const promptOf = (body: Body): string => body.messages?.[0]?.content ?? '';
+
+/** The batch API in memory. A batch runs when it is polled. */
+export function fakeGrid(reply: (body: Body) => object = (body) => said(promptOf(body).toUpperCase()), kind: ModelKind | null = 'chat') {
+  const files: string[] = [];
+  const batches: Batch[] = [];
+  const grid = { fingerprint: 'one', context: 256, losesResponse: false, reply, files, batches, sent: [] as Body[] };
+  const store = (lines: object[]): string | null =>
+    lines.length === 0 ? null : String(files.push(lines.map((line) => JSON.stringify(line)).join('\n')) - 1);
+  const api: TableHost['api'] = {
+    callableModel: async (id) => ({ id, kind, fingerprint: grid.fingerprint, context_length: grid.context }),
+    addFile: async (form) => ({ id: String(files.push(await (form.get('file') as Blob).text()) - 1) }),
+    openFile: async (id) => new Response(files[Number(id)]),
+    batches: async () => ({ data: batches.toReversed() }),
+    async createBatch(order) {
+      const open = { status: 'in_progress', errors: null, output_file_id: null, error_file_id: null, created_at: 0 };
+      batches.push({ ...order, ...open, id: String(batches.length), request_counts: { total: 0, completed: 0, failed: 0 } } as Batch);
+      if (grid.losesResponse) throw new GridError('UNREACHABLE', 'the connection broke');
+      return batches.at(-1) as Batch;
+    },
+    async batch(id) {
+      const batch = batches[Number(id)];
+      if (batch.status === 'completed') return batch;
+      const lines = files[Number(batch.input_file_id)].trim().split('\n');
+      const responses = lines.map((line) => {
+        const { custom_id, body } = JSON.parse(line) as { custom_id: string; body: Body };
+        grid.sent.push(body);
+        return { custom_id, response: { body: grid.reply(body), model_fingerprint: grid.fingerprint }, error: null };
+      });
+      const only = (failed: boolean) => store(responses.filter(({ response }) => 'error' in response.body === failed).reverse());
+      return (batches[Number(id)] = { ...batch, status: 'completed', output_file_id: only(false), error_file_id: only(true) });
+    },
+  };
+  const host: TableHost = { api, follow: (poll) => poll().catch(poll), onProgress() {} };
+
+  async function plan(given: Parameters<typeof writeFiles>[1], flags: Partial<TableFlags>, place?: string) {
+    const folder = place ?? (await temporaryFolder('table'));
+    await writeFiles(folder, given);
+    const source = 't.csv' in given ? { csv: 't.csv', prompt: '{text}' } : 't.jsonl' in given && { jsonl: 't.jsonl', prompt: '{text}' };
+    return planTable(host, new Packing(folder), { model: 'm', ...source, ...flags });
+  }
+  async function run(
+    given: Parameters<typeof plan>[0],
+    flags: Partial<TableFlags> = {},
+    format: TableFormat = 'csv',
+    stored?: StoredAnswers,
+    place?: string,
+  ) {
+    const planned = await plan(given, flags, place);
+    await planned.start(stored);
+    await planned.finish();
+    const bytes = Buffer.concat([...planned.bytes(format)]);
+    return { bytes, text: bytes.toString(), failures: planned.failures(), notes: planned.failureNotes(), stored: planned.stored };
+  }
+  return Object.assign(grid, { api, plan, run });
+}
