@@ -40,6 +40,8 @@ export const Capture = z.object({
   inputType: z.enum(['pipe', 'file']).optional(),
   /** The size of an unsent file. */
   inputBytes: z.number().int().nonnegative().optional(),
+  /** With `cache`: the hash of the files' times, if the command reads them. */
+  times: ObjectRef.shape.sha256.optional(),
   /** The absolute path of the working directory. */
   workdir: z.string().refine((path) => path.startsWith('/') && pathProblem(path.slice(1)) === null && !RESERVED_PATH.test(path)),
   /** For /etc/passwd. */

@@ -2,7 +2,7 @@ import type { z } from 'zod';
 
 import { isBucketUrl, type JobBuckets, prefixUrl } from '#contract/data/buckets.ts';
 import type { NoticeTarget } from '#contract/api/notices.ts';
-import { captureIn } from '#contract/environments/capture.ts';
+import { captureIn, captureVariable, localViewIn } from '#contract/environments/capture.ts';
 import { explainAll } from '#contract/explain.ts';
 import { takesFileTimes } from '#contract/jobs/file-times.ts';
 import { type FileWork, JobFile, JobsFile } from '#contract/jobs/job-file.ts';
@@ -11,6 +11,7 @@ import type { Trust } from '#contract/jobs/spec/trust.ts';
 import { outlivesFailure } from '#contract/jobs/needs.ts';
 import { outerInputsVariable } from '#contract/data/outer-inputs.ts';
 import { lastStepFolders } from '#contract/jobs/results-layout.ts';
+import { startsBuildTool } from '#contract/jobs/stale-outputs.ts';
 import { JobId, MIB } from '#contract/primitives.ts';
 import { GridError } from '#runtime/errors.ts';
 import { path, realpathSync } from '#runtime/files/file-platform.ts';
@@ -288,7 +289,7 @@ async function packWork(given: JobFile, { folder, id, idOf, overrides, options, 
     const objects = new Map(packing.parts.flatMap((part) => part.objects).map((object) => [object.ref.sha256, object]));
     return {
       id,
-      spec,
+      spec: packing.timeReader === undefined ? spec : keyedByTimes(spec),
       notify,
       step: options.pipeline?.step,
       objects: [...objects.values(), ...(captured?.objects ?? []), ...(times === undefined ? [] : [times])],
@@ -351,4 +352,11 @@ function checked<T>(schema: z.ZodType<T>, value: unknown): T {
   const more = others.map(({ path: field, message }) => `\n  ${field === '' ? '' : `${field}: `}${message}`).join('');
   const at = first === undefined || first.path === '' ? {} : { path: first.path };
   throw new GridError('BAD_SPEC', `${first?.message ?? 'the value is not what was expected'}${more}`, { ...at, fix: SEE_REFERENCE });
+}
+
+/** `cache` compares no times, so those of a command that reads them go into its settings. A build tool reads them only to save work. */
+function keyedByTimes(spec: JobSpec): JobSpec {
+  const view = localViewIn(spec.env);
+  if (spec.cache !== true || spec.fileTimes === undefined || view === undefined || startsBuildTool(spec)) return spec;
+  return { ...spec, env: { ...spec.env, ...captureVariable({ ...view, times: spec.fileTimes.sha256 }) } };
 }

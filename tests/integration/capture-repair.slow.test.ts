@@ -120,9 +120,12 @@ it.for([
   expect((await shell(`corpgrid run --capture --each ${pattern} -- sh -c '${script}; true'`)).miss).toContain(text);
 });
 
-it('--cache warns of a script outside the project that reads the times of files', async () => {
-  const { shell } = await home({ 'bin/newest.sh': 'ls -t', 'project/a': '' });
-  expect((await shell('corpgrid run --capture --cache -- sh ../bin/newest.sh')).warnings).toEqual([expect.stringContaining('ls -t')]);
+it.for(['', '--capture'])('--cache %s reuses no result of other times for a script that reads them', async (flags) => {
+  const { shell } = await home({ [flags ? 'bin/newest.sh' : 'project/newest.sh']: 'ls -t a b', 'project/a': '', 'project/b': '' });
+  const run = `corpgrid run ${flags} --cache -- sh ${flags ? '../bin/' : ''}newest.sh`;
+  const runs = await shell(`touch -d 2021-01-01 a; ${run}; touch -d 2020-01-01 b; ${run}; ${run}`);
+  expect(runs).toMatchObject({ stdout: 'b\na\na\nb\na\nb\n', warnings: [] });
+  expect(runs.stderr.match(/\d(?= results? reused)/g)).toEqual(['0', '0', '1']);
 });
 
 it('a second step reads the download of the first', async () => {
