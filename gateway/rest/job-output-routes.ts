@@ -151,6 +151,8 @@ export function jobOutputRoutes(serve: Serve, { jobs, services, host }: GatewayA
   });
 
   serve('GET /api/jobs/:id/input', async ({ params: { id }, query: { sha256 }, scope, reply }) => {
+    // Unlike the store, the service hides a private job from admins too.
+    await jobs.spec(id, scope);
     const admitted = admittedObjectsOf(await requireJob(services.store, id, scope));
     const input = admitted.find(({ path, ref }) => ref.sha256 === sha256 && /^(bundles|shards\.table|fileTimes)/.test(path));
     if (input === undefined) throw new GridError('NOT_FOUND', `job ${id} has no uploaded input ${sha256}`);
