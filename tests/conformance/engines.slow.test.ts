@@ -246,7 +246,7 @@ describe('the engines', () => {
     });
 
     it.each(ENDPOINTS)('reports a reply that ends inside its reasoning as incomplete ($name)', async (api) => {
-      const thinking = { thinking: { type: 'adaptive' }, think: true };
+      const thinking = { Messages: { thinking: { type: 'adaptive' } }, Ollama: { think: true } }[api.name];
       const fields = { ...api.fields([user('Go.')], 64), ...thinking };
       for (const { json } of await compare(engine, 'thinker', api.path, fields)) expect(json).toContain(api.incomplete);
     });

@@ -16,6 +16,8 @@ const parameters = { type: 'object', properties: { id: { type: 'integer' } }, re
 const messages = [{ role: 'user', content: `Get the message ${ID}.` }];
 const tools = [{ type: 'function', function: { name, description, parameters } }];
 
+const RESPONSE_LIMIT = { max_tokens: undefined, max_output_tokens: 60 };
+
 let grid: Grid;
 const ask = async (route: string, fields: object): Promise<string> =>
   (await post(grid, route, { model: 'granite', temperature: 0, max_tokens: 60, ...fields })).text;
@@ -30,7 +32,7 @@ afterAll(() => endWithoutLeak(grid));
 
 it.each([
   ['/v1/chat/completions', { messages, tools }],
-  ['/v1/responses', { input: messages, tools: [{ type: 'function', name, description, parameters }], stream: true }],
+  ['/v1/responses', { input: messages, tools: [{ type: 'function', name, description, parameters }], stream: true, ...RESPONSE_LIMIT }],
   ['/v1/messages', { messages, tools: [{ name, description, input_schema: parameters }] }],
   ['/api/chat', { messages, tools, options: { temperature: 0 } }],
 ])('a call through %s keeps all digits of an id', async (route, fields) => {

@@ -51,7 +51,7 @@ describe('on two agents', () => {
   it.each([
     [CHAT, { messages }],
     ['/v1/completions', { prompt: 'Go' }],
-    ['/v1/responses', { input: 'Go' }],
+    ['/v1/responses', { input: 'Go', max_tokens: undefined, max_output_tokens: 30 }],
     ['/v1/messages', { messages }],
     ['/api/chat', { messages, options: { temperature: 0 } }],
     ['/api/generate', { prompt: 'Go', options: { temperature: 0 } }],
