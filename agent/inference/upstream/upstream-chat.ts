@@ -27,7 +27,7 @@ const USAGE_TIMEOUT_MS = 1_000;
 const CHARACTERS_PER_TOKEN = 4;
 
 /** The finish reasons of a completion that the server could not finish. */
-const ABORTED: ReadonlySet<string> = new Set(['error', 'abort', 'insufficient_system_resource']);
+const ABORTED: ReadonlySet<string> = new Set(['error', 'abort', 'network_error', 'insufficient_system_resource']);
 /** Those of a completion that the server has cut short, such as Mistral's `model_length` and vLLM's `repetition`. */
 const INCOMPLETE = /length|tokens|context|repetition/i;
 
@@ -70,7 +70,8 @@ function textWriter(request: GenerationRequest): (choice: Choice) => string {
 function outcomeOf(finish: string | undefined): 'stop' | 'length' {
   if (finish === undefined) throw new ServedError('UPSTREAM', 'the stream ended before the completion did');
   if (ABORTED.has(finish)) throw new ServedError('UPSTREAM', `the server aborted the completion (${finish})`);
-  if (finish === 'content_filter' || finish === 'refusal') throw new ServedError('CONTENT_FILTER', 'the upstream refuses the content');
+  if (/content_filter|refusal|sensitive|safety|recitation/i.test(finish))
+    throw new ServedError('CONTENT_FILTER', 'the upstream refuses the content');
   return INCOMPLETE.test(finish) ? 'length' : 'stop';
 }
 

@@ -119,7 +119,7 @@ class Reader {
   #group(): Pattern {
     const ahead = this.#consume('?=') ? { not: false } : this.#consume('?!') ? { not: true } : null;
     if (ahead === null && !this.#consume('?:') && this.#consume('?')) {
-      const name = /^<[A-Za-z_]\w*>/.exec(this.#chars.slice(this.#at, this.#at + 100).join(''))?.[0];
+      const name = /^P?<[A-Za-z_]\w*>/.exec(this.#chars.slice(this.#at, this.#at + 100).join(''))?.[0];
       if (name === undefined) throw new UnsupportedPattern("it has a group that begins with '(?'");
       this.#at += name.length;
     }

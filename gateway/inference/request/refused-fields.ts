@@ -30,7 +30,7 @@ const USE_TOOLS = "Use 'tools' and 'tool_calls'.";
 const OWN_TEMPLATE = "The grid applies the model's own chat template; send a prompt of your own to /v1/completions.";
 const USE_LIMITS = "A completion ends at the model's end token, at a string in 'stop', or at 'max_tokens'.";
 
-/** The fields of OpenAI, vLLM and llama.cpp that no route applies to a completion. */
+/** The fields of OpenAI, vLLM, SGLang and llama.cpp that no route applies to a completion. */
 export const UNAPPLIED: RefusedFields = {
   ...SAMPLERS,
   ...refusing('functions messages[].function_call', USE_TOOLS),
@@ -40,7 +40,7 @@ export const UNAPPLIED: RefusedFields = {
   moderation: ['The grid does not moderate content.'],
   web_search_options: ['The grid does not search the web; offer a function that does.', []],
   ...refusing(
-    'grammar json_schema format structured_outputs structural_tag guided_json guided_regex guided_choice guided_grammar',
+    'grammar json_schema format structured_outputs structural_tag guided_json guided_regex guided_choice guided_grammar regex ebnf',
     "Send a chat request whose 'response_format' has a JSON Schema.",
   ),
   ...refusing('chat_template continue_final_message echo', OWN_TEMPLATE),
@@ -55,7 +55,12 @@ export const UNAPPLIED: RefusedFields = {
     'Use /v1/tokenize or /v1/apply-template for the tokens or the text of a prompt.',
   ),
   ...refusing('n_cmpl best_of', "Use 'n'.", [1]),
-  lora: ['Pull the adapter as a model with --base, and name that model.'],
+  ...refusing('lora lora_path', 'Pull the adapter as a model with --base, and name that model.'),
+  'messages[].tools': [USE_TOOLS],
+  ...refusing(
+    ['properties', 'items', 'anyOf', 'enum', '$ref'].map((keyword) => `response_format.json_schema.${keyword}`).join(' '),
+    "Put the schema into 'response_format.json_schema.schema'.",
+  ),
   ...refusing('use_beam_search watermarking vllm_xargs prompt_embeds preserved_tokens reasoning_budget_message', LEAVE_OUT),
   ...refusing('mm_processor_kwargs media_io_kwargs mm_payload', LEAVE_OUT),
   skip_special_tokens: [LEAVE_OUT, [true]],

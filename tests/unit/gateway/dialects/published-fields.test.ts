@@ -257,6 +257,12 @@ describe('a refused field', () => {
     expect(() => chat({ messages, continue_final_message: !continues })).toThrow('continue_final_message');
   });
 
+  it.each([
+    [{ regex: 'a+' }, 'regex'],
+    [{ lora_path: 'sql' }, 'lora_path'],
+    [{ response_format: { type: 'json_schema', json_schema: { properties: { a: {} } } } }, 'json_schema.properties'],
+  ])('is also one of SGLang, or a misplaced schema: %j', (fields, name) => expect(() => chat(fields)).toThrow(name));
+
   it('is accepted with its neutral value', () => {
     const neutral = { bad_words: [], mirostat: 0, typical_p: 1, top_n_sigma: -1, n_predict: -1, ignore_eos: false }; // prettier-ignore
     expect(chat({ ...neutral, web_search_options: null })).toEqual(Object.keys(neutral));

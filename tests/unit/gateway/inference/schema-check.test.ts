@@ -6,7 +6,7 @@ import { openReply } from '#gateway/inference/reply.ts';
 import { schemaViolation } from '#gateway/inference/schema-violation.ts';
 
 const UNIQUE = { type: 'array', uniqueItems: true };
-const DIGITS = { type: 'grammar', grammar: { syntax: 'regex', definition: String.raw`\d+` } };
+const DIGITS = { type: 'grammar', grammar: { syntax: 'regex', definition: String.raw`(?P<number>\d+)` } };
 const formatOf = (schema: object): object => ({ response_format: { type: 'json_schema', json_schema: { schema } } });
 const toolOf = (strict: boolean): object => ({
   tools: [{ type: 'function', function: { name: 'f', strict, parameters: { type: 'object', properties: { v: { type: 'integer' } } } } }],

@@ -329,6 +329,7 @@ describe('a hosted API', () => {
       { outcome: 'stop', text: 'No.' },
     ],
     [{ delta: { content: 'Ye' }, finish_reason: 'model_length' }, { outcome: 'length' }],
+    [{ delta: { content: 'Ye' }, finish_reason: 'sensitive' }, { code: 'CONTENT_FILTER' }],
     [{ delta: { content: 'Ye' }, finish_reason: 'repetition' }, { outcome: 'length' }],
   ])('does not make %j look like a whole answer', async (choice, end) => {
     const { ask } = await serverOf({}, { [CHAT]: events([{ choices: [choice] }, '[DONE]']) });
