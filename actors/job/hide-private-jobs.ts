@@ -9,6 +9,12 @@ function checkNamed(id: unknown): void {
   if (typeof id === 'string' && isPrivateJob(id)) throw new GridError('NOT_FOUND', `no job ${id}`, { fix: '`corpgrid jobs` lists them' });
 }
 
+/** For a route that reads the store directly. @throws GridError NOT_FOUND for a private job */
+export function publicJobId(id: string): string {
+  checkNamed(id);
+  return id;
+}
+
 function checkNew(id: string): void {
   if (isPrivateJob(id) || isServerJob(id))
     throw new GridError('CONFLICT', 'this job id is reserved', { path: 'id', fix: 'use a fresh random UUID' });

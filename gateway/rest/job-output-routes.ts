@@ -4,6 +4,7 @@ import type { FastifyReply, FastifyRequest } from 'fastify';
 
 import { admittedObjectsOf } from '#actors/job/job-objects.ts';
 import { attachmentsOfJob } from '#actors/job/evidence/attachments.ts';
+import { publicJobId } from '#actors/job/hide-private-jobs.ts';
 import { requireJob } from '#actors/job/require-job.ts';
 import { sessionChangesOf } from '#actors/job/sessions/saved-workspace.ts';
 import { listsOf } from '#actors/services/chunks/chunk-lists.ts';
@@ -151,9 +152,7 @@ export function jobOutputRoutes(serve: Serve, { jobs, services, host }: GatewayA
   });
 
   serve('GET /api/jobs/:id/input', async ({ params: { id }, query: { sha256 }, scope, reply }) => {
-    // Unlike the store, the service hides a private job from admins too.
-    await jobs.spec(id, scope);
-    const admitted = admittedObjectsOf(await requireJob(services.store, id, scope));
+    const admitted = admittedObjectsOf(await requireJob(services.store, publicJobId(id), scope));
     const input = admitted.find(({ path, ref }) => ref.sha256 === sha256 && /^(bundles|shards\.table|fileTimes)/.test(path));
     if (input === undefined) throw new GridError('NOT_FOUND', `job ${id} has no uploaded input ${sha256}`);
     return sendOutput(reply, { ref: input.ref, bytes: null });
