@@ -113,7 +113,7 @@ it('lets a cached step list the files of its source', async () => {
 
 it('lists a link that leaves the project as a link, and takes a repair for its job in --from', async () => {
   const { shell } = await home({ 'store/big': '', 'project/own': '', 'project/big': '-> ../store/big' });
-  const run = await shell("corpgrid run --out ~/got -- sh -c 'find . -type f > ../.list; cp ../.list list; cat list'");
+  const run = await shell("corpgrid run --out ~/got -- sh -c 'find . -type f > ../.list; cp ../.list list; cat list bi*'");
   expect(run, run.stderr).toMatchObject({ code: 0, stdout: './own\n', trials: 1 });
   expect(await shell(`corpgrid run --no-workdir --from ${run.jobs[0]} -- cat list`)).toMatchObject({ code: 0, stdout: './own\n' });
 });
