@@ -56,18 +56,22 @@ export function noteFor(what: string): string {
 
 /**
  * The messages whose attachments the user can still correct: the user's last, unless it has been answered, and those directly before it that
- * have no text of their own. One that follows a tool's result is not among them, because agents put the attachments of a result there.
- * System messages and the beginning of the reply may follow them.
+ * have no text of their own. Those that follow tool results, up to one for each result, are not among them, because agents put the
+ * attachments of results there. System messages and the beginning of the reply may follow them.
  */
 export function newestUserMessages<Message extends { readonly role: string; readonly toolCalls?: unknown }>(
   messages: readonly Message[],
   hasText: (message: Message) => boolean,
+  hasAttachment = (message: Message): boolean => 'images' in message,
 ): Set<Message> {
   const isPrefill = (at: number): boolean => at === messages.length - 1 && messages[at]?.role === 'assistant' && !messages[at].toolCalls;
-  const end = messages.findLastIndex(({ role }, at) => role !== 'system' && !isPrefill(at)) + 1;
-  const isEarlier = (message: Message, at: number): boolean =>
-    message.role !== 'user' || messages[at - 1]?.role === 'tool' || (at < end - 1 && hasText(message));
-  return new Set(messages.slice(messages.slice(0, end).findLastIndex(isEarlier) + 1, end));
+  const turns = messages.filter(({ role }, at) => role !== 'system' && !isPrefill(at));
+  const start = turns.findLastIndex(({ role }) => role !== 'user') + 1;
+  const results = start - 1 - turns.slice(0, start).findLastIndex(({ role }) => role !== 'tool');
+  const unanswered = turns.slice(start).filter((message) => hasText(message) || hasAttachment(message));
+  const own = unanswered.findIndex((message, at) => at >= results || !hasAttachment(message));
+  const asked = own < 0 ? [] : unanswered.slice(own);
+  return new Set(asked.slice(asked.slice(0, -1).findLastIndex(hasText) + 1));
 }
 
 export const hasContent = ({ content }: { readonly content: string }): boolean => /\S/.test(content);

@@ -16,7 +16,7 @@ const MAX_TOKENIZER_CALLS = 4;
 const USUAL_TOKEN_BYTES = 4;
 
 /**
- * Drops the oldest messages of a conversation until it leaves room for a reply. System messages and the last message of the user always stay. A
+ * Drops the oldest messages of a conversation until it leaves room for a reply. System messages and the user's unanswered messages always stay. A
  * conversation whose tokens cannot be counted is returned as it is, and so is one for a model whose context is unknown.
  *
  * @throws RateLimited
@@ -85,10 +85,13 @@ function bytesOf({ images: _images, ...message }: ChatMessage): number {
   return Buffer.byteLength(JSON.stringify(message));
 }
 
-/** Where a shorter conversation may start. A cut at a message of the user keeps each tool call with its result. */
-function exchangeStarts(messages: readonly ChatMessage[]): number[] {
+/** Where a shorter conversation may start. A cut at a message of the user keeps each tool call with its result. The newest question stays whole. */
+export function exchangeStarts(messages: readonly ChatMessage[]): number[] {
   const first = messages.findIndex(({ role }) => role !== 'system');
-  return messages.flatMap(({ role }, at) => (role === 'user' && at > first ? [at] : []));
+  const lastUser = messages.findLastIndex(({ role }) => role === 'user');
+  const answered = messages.findLastIndex(({ role }, at) => at < lastUser && (role === 'assistant' || role === 'tool'));
+  const last = messages.findIndex(({ role }, at) => role === 'user' && at > answered);
+  return messages.flatMap(({ role }, at) => (role === 'user' && at > first && at <= last ? [at] : []));
 }
 
 /**

@@ -3,7 +3,7 @@ import { createContext, Script } from 'node:vm';
 import { type Schema, validate } from '@cfworker/json-schema';
 
 import { formatPattern } from '#contract/inference/grammar/formats.ts';
-import { UnsupportedPattern } from '#contract/inference/grammar/pattern.ts';
+import { ESCAPE_OR_SET, UnsupportedPattern, withoutPosixClasses } from '#contract/inference/grammar/pattern.ts';
 import { isRecord, parseJson } from '#contract/json-value.ts';
 import { ifPossible } from '#runtime/errors.ts';
 
@@ -28,12 +28,22 @@ export function schemaViolation(json: string, schemaJson: string): string | unde
   }
 }
 
+const TIME = /^([01]\d|2[0-3]):[0-5]\d:([0-5]\d|60)(\.\d+)?(Z|[+-]([01]\d|2[0-3]):[0-5]\d)?$/i;
+const DURATION = /^-?P(?!$)(\d+W|(\d+Y)?(\d+M)?(\d+D)?(T(?=\d)(\d+H)?(\d+M)?(\d+(\.\d+)?S)?)?)$/;
+/** Pydantic writes ISO 8601 for these formats. Unlike RFC 3339, that has times without a zone, and durations that skip a unit. */
+const formats = {
+  time: (text: string) => TIME.test(text),
+  'date-time': (text: string) =>
+    /^.{10}[T\s]/i.test(text) && TIME.test(text.slice(11)) && validate(text.slice(0, 10), { format: 'date' }).valid,
+  duration: (text: string) => DURATION.test(text),
+};
+
 function violationOf(value: unknown, schemaJson: string): string | undefined {
   const ids = Array.from(schemaJson.matchAll(/"\$ref":"(#?[^"#]+)/g), ([, id]) => id);
   const schema = standardized(JSON.parse(schemaJson), new Set(ids)) as Schema;
   // The two drafts write tuples differently.
   const defaultDraft = schemaJson.includes('"prefixItems"') ? '2020-12' : '2019-09';
-  const { errors } = validate(value, schema, { defaultDraft, regExp });
+  const { errors } = validate(value, schema, { defaultDraft, formats, regExp: matcherOf });
   const error = errors.findLast(({ keyword }) => keyword !== 'false') ?? errors[0];
   return error && `'${error.keyword}' at ${error.instanceLocation}`;
 }
@@ -57,14 +67,27 @@ function standardized(schema: unknown, ids: Set<unknown>, hasNames = false): unk
   const entries = Object.entries(schema).flatMap(([key, given]): [string, unknown][] => {
     if (hasNames) return [[key, standardized(given, ids)]];
     if (key === '$id' ? !ids.delete(given) : isIgnored(key, given)) return [];
-    if (schema['nullable'] === true && (key === 'type' || key === 'enum')) return [[key, [given, key === 'type' ? 'null' : null].flat()]];
     const inclusive = INCLUSIVE.get(key);
     if (inclusive !== undefined && typeof given === 'boolean') return given && inclusive in schema ? [[key, schema[inclusive]]] : [];
     // As a double, a valid number may equal such a bound.
     if (inclusive !== undefined && Math.abs(Number(given)) > Number.MAX_SAFE_INTEGER) return [[inclusive, given]];
-    return [[key, DATA.has(key) ? given : standardized(given, ids, NAMED.has(key))]];
+    const value = DATA.has(key) ? given : standardized(given, ids, NAMED.has(key));
+    return schema['nullable'] === true ? withNull(key, value) : [[key, value]];
   });
+  // The check of a union's branch ends at its first wrong property. With the tag last, a recursive union takes exponential time.
+  if (hasNames) entries.sort(([, a], [, b]) => Number(isTag(b)) - Number(isTag(a)));
   return Object.fromEntries(entries);
+}
+
+const isTag = (schema: unknown): boolean => isRecord(schema) && ('const' in schema || 'enum' in schema);
+
+/** The keywords that stand for one beside OpenAPI's `nullable`. The branches of a union keep their places, which references may name. */
+function withNull(keyword: string, value: unknown): [string, unknown][] {
+  const isNull = { type: 'null' };
+  if (keyword === 'type' || keyword === 'enum') return [[keyword, [value, keyword === 'type' ? 'null' : null].flat()]];
+  if (keyword === 'anyOf' || keyword === 'oneOf') return [[keyword, [value, isNull].flat()]];
+  if (keyword === 'allOf') return [[keyword, [value].flat().map((each) => ({ anyOf: [isNull, each] }))]];
+  return keyword === '$ref' ? Object.entries({ if: isNull, else: { $ref: value } }) : [[keyword, value]];
 }
 
 function isIgnored(keyword: string, given: unknown): boolean {
@@ -76,12 +99,28 @@ function isIgnored(keyword: string, given: unknown): boolean {
 const codeOf = (letter: string): string => `\\u${letter.charCodeAt(0).toString(16).padStart(4, '0')}`;
 const ANCHORS: Readonly<Record<string, string>> = { A: '(?<![^])', Z: '(?![^])', z: '(?![^])' };
 
+const UNICODE_WORD = String.raw`\p{L}\p{M}\p{Nd}\p{Pc}`;
+
+/** `\w` is ASCII in JavaScript and Unicode in Python and Rust. A schema does not name its language, so either reading counts. */
+function matcherOf(pattern: string): Pick<RegExp, 'test'> {
+  const ascii = withoutPosixClasses(pattern);
+  const unicode = ascii.replaceAll(ESCAPE_OR_SET, (found) =>
+    found === String.raw`\w`
+      ? `[${UNICODE_WORD}]`
+      : found.replaceAll(/\\[^]/g, (escape) => (escape === String.raw`\w` ? UNICODE_WORD : escape)),
+  );
+  const first = regExp(ascii);
+  const second = unicode === ascii ? undefined : ifPossible(() => regExp(unicode));
+  return { test: (text) => first.test(text) || (second?.unicode === true && second.test(text)) };
+}
+
 /** Also reads the syntax of Python and Rust, in which Pydantic's patterns are written. @throws UnsupportedPattern */
 function regExp(pattern: string): RegExp {
   const [start = '', flags = ''] = /^\(\?([ims]+)\)/.exec(pattern) ?? [];
   const source = pattern
     .slice(start.length)
     .replaceAll('(?P<', '(?<')
+    .replaceAll(/\\(?:([pP])([A-Z])|[^])/g, (escape, sign?: string, category?: string) => (sign ? `\\${sign}{${category}}` : escape))
     .replaceAll(/\\([^])/g, (escape, letter: string) => ANCHORS[letter] ?? (/[\da-z]/i.test(letter) ? escape : codeOf(letter)));
   // Many patterns are valid only without the Unicode flag.
   const found = ifPossible(() => new RegExp(source, `${flags}u`)) ?? ifPossible(() => new RegExp(source, flags));

@@ -62,10 +62,40 @@ export function complement(ranges: readonly Range[]): Range[] {
   return rest;
 }
 
+const POSIX_CLASSES = new Map(
+  Object.entries({
+    alnum: '0-9A-Za-z',
+    alpha: 'A-Za-z',
+    ascii: String.raw`\x00-\x7f`,
+    blank: String.raw`\t\x20`,
+    cntrl: String.raw`\x00-\x1f\x7f`,
+    digit: '0-9',
+    graph: '!-~',
+    lower: 'a-z',
+    print: ' -~',
+    punct: String.raw`!-/:-@\x5b-\x60\x7b-~`,
+    space: String.raw`\x20\t-\r`,
+    upper: 'A-Z',
+    word: '_0-9A-Za-z',
+    xdigit: '0-9A-Fa-f',
+  }),
+);
+export const ESCAPE_OR_SET = /\\[^]|\[(?:\\[^]|\[:\^?[a-z]+:\]|[^\]\\])*\]?/g;
+
+/** Writes out classes such as `[[:digit:]]` of Rust and Go, which ECMA-262 would read as single letters. @throws UnsupportedPattern */
+export function withoutPosixClasses(source: string): string {
+  const rangesOf = (text: string, name: string | undefined): string => {
+    const ranges = name === undefined ? text : POSIX_CLASSES.get(name);
+    if (ranges === undefined) throw new UnsupportedPattern(`it has the class '${text}'`);
+    return ranges;
+  };
+  return source.replaceAll(ESCAPE_OR_SET, (found) => found.charAt(0) + found.slice(1).replaceAll(/\\[^]|\[:(\^?[a-z]+):\]/g, rangesOf));
+}
+
 /** @throws UnsupportedPattern */
 export function readPattern(source: string): Pattern {
   if (source.length > MAX_PATTERN_LENGTH) throw new UnsupportedPattern(`it has more than ${MAX_PATTERN_LENGTH} characters`);
-  return new Reader(source).whole();
+  return new Reader(withoutPosixClasses(source)).whole();
 }
 
 class Reader {

@@ -10,6 +10,7 @@ import type { Reading } from '#gateway/inference/request/attachments.ts';
 import { refuse } from '#gateway/inference/request/bad-request.ts';
 import {
   checkedChatRequest,
+  isConstrained,
   checkToolNames,
   mayCallTools,
   onlyBuiltInTools,
@@ -95,8 +96,7 @@ function requestOf(sent: PromptBody, sampling: SamplingOptions, reading: Reading
   const output = outputOf(body, ignored);
   const { schema } = output.format;
   const isPrefill = conversation.at(-1)?.role === 'assistant';
-  // A grammar starts at the first generated token, so it cannot continue a text.
-  if (isPrefill && (schema !== undefined || (output.choice !== 'auto' && output.choice !== 'none')))
+  if (isPrefill && isConstrained(output))
     refuse('messages', 'a last message of the assistant cannot be combined with an output format or a forced tool call; remove it');
   const messages = schema === undefined ? conversation : withSchemaInstruction(conversation, schema, 'response');
   const reasoning = reasoningFieldsOf(thinkingOf(body, isPrefill, ignored), body.thinking?.budget_tokens);

@@ -11,7 +11,7 @@ import type { Clock } from '#runtime/actor/host.ts';
 
 import { ollamaError } from './errors.ts';
 import { type Endpoint, ReplyWriter } from './reply-writer.ts';
-import { parseChatBody, parseChatRequest, parseGenerateBody, parseGenerateRequest } from './request.ts';
+import { checkHasNoInput, parseChatBody, parseChatRequest, parseGenerateBody, parseGenerateRequest } from './request.ts';
 
 /** `POST /api/chat` and `POST /api/generate`. */
 
@@ -80,6 +80,7 @@ export function isLoadRequest(endpoint: Endpoint, body: unknown): boolean {
 export async function loadWhole(context: InferenceContext, endpoint: Endpoint, call: EndpointCall): Promise<Whole> {
   const { requestId } = call;
   const { model, keep_alive: keepAlive } = await admitAndParse(context, call, (body) => ENDPOINTS[endpoint].parseBody(body).data);
+  checkHasNoInput(call.body, endpoint === 'chat' ? 'messages' : 'prompt');
   const writer = new ReplyWriter({ endpoint, model, requestId, thoughts: false, calls: false }, context.args.host.clock);
   if (/^0[0.a-zµ]*$/.test(String(keepAlive))) {
     await requireModel(context, call.by, model);

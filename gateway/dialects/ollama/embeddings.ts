@@ -13,6 +13,7 @@ import { Vectors, withUnitLength } from '#gateway/inference/vectors.ts';
 
 import { ollamaError } from './errors.ts';
 import { nanoseconds } from './reply-writer.ts';
+import { checkHasNoInput } from './request.ts';
 import { EmbedBody, EmbeddingsBody } from './schema.ts';
 
 /** The most inputs of one task. */
@@ -47,6 +48,7 @@ interface Embedding {
 export async function embedWhole(context: InferenceContext, call: EndpointCall): Promise<Whole> {
   const { data, ignored } = await admitAndParse(context, call, parseEmbed);
   const { model, input, truncate, dimensions, options } = data;
+  if (!input?.length) checkHasNoInput(call.body, 'input');
   const { num_ctx: limit, ...others } = (truncate === false ? undefined : ContextOption.safeParse(options).data) ?? {};
   const found = limit === undefined ? undefined : (await requireModel(context, call.by, model)).model;
   // An upstream may refuse a request with a limit. The limit is not capped here, because the context size may differ between agents.
@@ -73,6 +75,7 @@ export async function embedWhole(context: InferenceContext, call: EndpointCall):
 /** `POST /api/embeddings`. @throws as `embedWhole` */
 export async function embeddingsWhole(context: InferenceContext, call: EndpointCall): Promise<Whole> {
   const { data, ignored } = await admitAndParse(context, call, parseEmbeddings);
+  if (!data.prompt) checkHasNoInput(call.body, 'prompt');
   const render: Embedding['render'] = ([vector = []]) => ({ embedding: [...vector] });
   return embed(context, call, { model: data.model, input: data.prompt ?? '', truncates: false, ignored, render });
 }

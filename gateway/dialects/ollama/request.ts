@@ -1,5 +1,6 @@
 import type { GenerationRequest } from '#contract/inference/generation.ts';
 import { NO_TOKEN_LIMIT, type SamplingOptions } from '#contract/inference/sampling.ts';
+import { isRecord } from '#contract/json-value.ts';
 import { type Completion, type RequestDefaults } from '#gateway/inference/dialect.ts';
 import { withAttachments } from '#gateway/inference/request/attachments.ts';
 import { refuse, unsupportedParameter } from '#gateway/inference/request/bad-request.ts';
@@ -11,7 +12,7 @@ import {
   type RequestedTool,
 } from '#gateway/inference/request/chat-request.ts';
 import { lenientParser } from '#gateway/inference/request/lenient-parser.ts';
-import { type RefusedFields, SAMPLERS } from '#gateway/inference/request/refused-fields.ts';
+import { checkUnapplied, OLLAMA_SAMPLERS, type RefusedFields, refusing } from '#gateway/inference/request/refused-fields.ts';
 import { controlTokensOf, samplingOf } from '#gateway/inference/request/schema-parts.ts';
 
 import { type ContextMessage, messagesOfContext } from './context.ts';
@@ -27,11 +28,26 @@ const PLAIN_TEMPLATE = /^\{\{-?\s*\.Prompt\s*-?\}\}$/;
 const NO_PARAMETERS = { type: 'object', properties: {} };
 
 const REFUSED: RefusedFields = {
-  ...Object.fromEntries(Object.entries(SAMPLERS).map(([name, rule]) => [`options.${name}`, rule])),
+  ...OLLAMA_SAMPLERS,
+  images: ['Put them into a message.'],
+  response_format: ["Use 'format'.", [{ type: 'text' }]],
+  quorum: ['Use /v1/chat/completions.', [0, 1]],
+  'options.repetition_penalty': ["Use 'options.repeat_penalty'.", [0, 1]],
   _debug_render_only: ['Use /v1/apply-template.'],
 };
 export const parseChatBody = lenientParser(ChatBody, REFUSED);
 export const parseGenerateBody = lenientParser(GenerateBody, REFUSED);
+
+/**
+ * A request without input gets an empty result, which would hide that its input is in the field of another route.
+ *
+ * @param own the field in which this route takes its input
+ * @throws BadChatRequest
+ */
+export function checkHasNoInput(body: unknown, own: string): void {
+  const refused = refusing('prompt input messages images', `This route needs its input in '${own}'.`);
+  if (isRecord(body)) for (const name of Object.keys(refused)) checkUnapplied(refused, name, body[name]);
+}
 
 type Body = ChatBody | GenerateBody;
 

@@ -35,6 +35,8 @@ export const CompletionBody = z.strictObject({
 const parseCompletion = bodyParser(CompletionBody, {
   response_format: ['Send the request to /v1/chat/completions.'],
   ...refusing('thinking_token_budget reasoning_budget_tokens', 'Send the request to /v1/chat/completions.', [-1]),
+  system: ["Put it into 'prompt'."],
+  stop_sequences: ["Use 'stop'."],
   max_completion_tokens: ["Use 'max_tokens'."],
   add_special_tokens: ['Send the prompt as tokens.', [true]],
 });

@@ -8,7 +8,7 @@ import { LEAVE_OUT, type RefusedFields, refusing } from '#gateway/inference/requ
 import { ModelName, optional, Text } from '#gateway/inference/request/schema-parts.ts';
 import type { Tier } from '#gateway/inference/tier.ts';
 
-import { missingParameter, refuse } from '../../inference/request/bad-request.ts';
+import { missingParameter, refuse, unsupportedParameter } from '../../inference/request/bad-request.ts';
 import { bodyParser } from './request-body.ts';
 import { isTokens, Tokens } from './schema-others.ts';
 import { ServiceTier, tierOf } from './service-tier.ts';
@@ -47,12 +47,15 @@ function truncationOf(body: TruncationBody, limits: Omit<Truncation, 'side'> = {
   return { truncation: { side, ...limits, ...(maxTokens != null && maxTokens > 0 && { maxTokens }) } };
 }
 
+const USE_PREFIX = "Begin each text with the prefix that the model expects, such as 'query: '.";
+
 /** The fields of vLLM, llama.cpp and the providers of embeddings that would change a vector or a score. */
 const REFUSED: RefusedFields = {
   ...refusing('normalize normalized activation use_activation add_special_tokens', LEAVE_OUT, [true]),
   ...refusing('messages chat_template_kwargs late_chunking', LEAVE_OUT),
-  ...refusing('instruction input_type task prompt_name', "Begin each text with the prefix that the model expects, such as 'query: '."),
-  ...refusing('rank_fields documents[].image', 'Send each document as one text.'),
+  ...refusing('instruction input_type task prompt_name', USE_PREFIX),
+  'documents[].image': ['Send each document as one text.'],
+  rank_fields: ['Send each document as one text.', [[], ['text']]],
   output_dimension: ["Use 'dimensions'."],
   ...refusing('output_dtype embedding_type', LEAVE_OUT, ['float']),
   padding: [LEAVE_OUT, ['do_not_pad']],
@@ -69,6 +72,7 @@ export const EmbeddingBody = z.strictObject({
   // An empty string is accepted only in a list, where it would otherwise fail the other inputs.
   input: z.union([Text.min(1), Tokens, z.array(Text).min(1).max(MAX_INPUTS), z.array(Tokens).min(1).max(MAX_INPUTS)]),
   tokenizer: optional(z.literal('model')),
+  input_type: z.unknown().optional().describe('Only if each text begins with this word and a colon.'),
   encoding_format: optional(z.enum(['float', 'base64'])),
   dimensions: optional(z.int().min(1).max(100_000)),
   ...TruncationFields,
@@ -93,6 +97,10 @@ export function parseEmbeddingRequest(body: unknown): EmbeddingRequest {
   const { model, input, encoding_format: encoding, dimensions, service_tier: tier } = data;
   const inputs: (string | number[])[] = typeof input === 'string' || isTokens(input) ? [input] : input;
   if (typeof inputs[0] !== 'string' && data.tokenizer == null) refuse('input', FOREIGN_TOKENS);
+  // NVIDIA's clients cannot leave the field out. It asks for nothing more once the texts have their prefix.
+  const { input_type: type } = data;
+  const hasPrefix = (text: unknown): boolean => typeof type === 'string' && typeof text === 'string' && text.startsWith(`${type}:`);
+  if (type && !inputs.every(hasPrefix)) throw unsupportedParameter('input_type', USE_PREFIX);
   const task = checkFinal(ModelTask, { kind: 'embedding', inputs, ...truncationOf(data) }, () => 'input');
   return { model, ignored, tier: tierOf(tier), task, base64: encoding === 'base64', dimensions: dimensions ?? undefined };
 }

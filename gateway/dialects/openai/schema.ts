@@ -3,12 +3,19 @@ import { z } from 'zod';
 import type { ImageInput } from '#contract/inference/chat-image.ts';
 import type { ChatMessage, GenerationRequest } from '#contract/inference/generation.ts';
 import { NO_TOKEN_LIMIT } from '#contract/inference/sampling.ts';
+import { isRecord } from '#contract/json-value.ts';
 import type { Completion } from '#gateway/inference/dialect.ts';
 import { type DraftMessage, type Part, type Reading, withAttachments } from '#gateway/inference/request/attachments.ts';
 import { BadChatRequest } from '#gateway/inference/request/bad-request.ts';
 import { type CallFields, withPairedCalls } from '#gateway/inference/request/call-history.ts';
-import { checkedChatRequest, mayCallTools, outputFieldsOf, reasoningFieldsOf } from '#gateway/inference/request/chat-request.ts';
-import { OF_OTHER_APIS, refusing } from '#gateway/inference/request/refused-fields.ts';
+import {
+  checkedChatRequest,
+  isConstrained,
+  mayCallTools,
+  outputFieldsOf,
+  reasoningFieldsOf,
+} from '#gateway/inference/request/chat-request.ts';
+import { checkUnapplied, OF_OTHER_APIS, OLLAMA_SAMPLERS, refusing } from '#gateway/inference/request/refused-fields.ts';
 
 import { ResponseFormat, schemaOf, Verbosity, withSchema, withVerbosity } from './answer-format.ts';
 import { refuse } from './errors.ts';
@@ -49,10 +56,11 @@ const AssistantPart = z.discriminatedUnion('type', [
   }),
 ]);
 
+const OllamaImages = optional(z.array(z.string()).max(1000));
 const Speaker = optional(textWithin(0, 1_000));
 const Message = z.discriminatedUnion('role', [
   z.strictObject({ role: z.enum(['system', 'developer']), content: Content, name: Speaker }),
-  z.strictObject({ role: z.literal('user'), content: MixedContent, name: Speaker, images: optional(z.array(z.string()).max(1000)) }),
+  z.strictObject({ role: z.literal('user'), content: MixedContent, name: Speaker, images: OllamaImages }),
   z.strictObject({
     role: z.literal('assistant'),
     content: optional(z.union([Text, z.array(AssistantPart).max(1000)])),
@@ -62,7 +70,7 @@ const Message = z.discriminatedUnion('role', [
     images: z.unknown().optional(),
     audio: z.unknown().optional(),
   }),
-  z.strictObject({ role: z.literal('tool'), content: MixedContent.optional(), tool_call_id: CallId }),
+  z.strictObject({ role: z.literal('tool'), content: MixedContent.optional(), tool_call_id: CallId, images: OllamaImages }),
 ]);
 
 export const Body = z.strictObject({
@@ -91,7 +99,8 @@ export const Body = z.strictObject({
 type Body = z.infer<typeof Body>;
 const parseBody = bodyParser(Body, {
   ...OF_OTHER_APIS,
-  ...refusing([...Object.keys(SamplingFields), 'num_predict'].map((name) => `options.${name}`).join(' '), "Move it out of 'options'.", []),
+  ...OLLAMA_SAMPLERS,
+  ...refusing('tools[].parameters tools[].input_schema tools[].function.input_schema', "Put the schema into 'function.parameters'."),
   add_special_tokens: ['The chat template adds them.'],
 });
 
@@ -148,9 +157,15 @@ function messagesOf({ messages }: Body, reading: Reading): ChatMessage[] {
   const named = messages.flatMap((message) => (message.role !== 'tool' && message.name ? [message] : []));
   const speakers = Map.groupBy(named, ({ role }) => role).values();
   const headed = new Set<object>(speakers.flatMap((same) => (new Set(same.map(({ name }) => name)).size > 1 ? same : [])));
+  // Beside users without a name, even a single name tells speakers apart.
+  if (messages.some((message) => message.role === 'user' && !message.name))
+    for (const message of named) if (message.role === 'user') headed.add(message);
   if (headed.size < named.length) reading.ignored.push('messages[].name');
   const drafts = messages.map((message, at): DraftMessage => {
-    if (message.role === 'tool') return { role: 'tool', parts: partsOf(message.content, at), toolCallId: message.tool_call_id };
+    if (message.role === 'tool') {
+      const parts = [...ollamaImages(message.images, at), ...partsOf(message.content, at)];
+      return { role: 'tool', parts, toolCallId: message.tool_call_id };
+    }
     const heading = headed.has(message) ? [`${message.name}:`] : [];
     if (message.role === 'assistant') return assistantMessageOf(message, heading, reading.ignored);
     if (message.role === 'user')
@@ -212,6 +227,16 @@ function overriddenIn(body: Body): string[] {
   ];
 }
 
+/** Ollama's `options` may only repeat the request's own fields. @throws BadChatRequest */
+function checkOptions(sent: unknown, body: Body): void {
+  const options = isRecord(sent) ? sent['options'] : undefined;
+  if (!isRecord(options)) return;
+  const check = (name: string, advice: string, neutral: readonly unknown[]): void =>
+    checkUnapplied(refusing(name, advice, [null, undefined, ...neutral]), name, options[name], `options.${name}`);
+  for (const name of Object.keys(SamplingFields)) check(name, "Move it out of 'options'.", [body[name as keyof typeof SamplingFields]]);
+  check('num_predict', "Use 'max_tokens'.", [-1, -2, body.max_completion_tokens ?? body.max_tokens]);
+}
+
 /** vLLM's two switches may only confirm what the role of the last message decides. @throws BadChatRequest */
 function checkContinuation({ messages, add_generation_prompt: opens, continue_final_message: continues }: Body): void {
   const isPrefill = messages.at(-1)?.role === 'assistant';
@@ -252,6 +277,7 @@ function isPlain({ messages, tools, response_format: format, logit_bias: bias }:
 export function parseChatRequest(body: unknown, randomSeed: () => number, images: ImageInput = 'accepted'): ChatRequest {
   const { data, ignored } = parseBody(body);
   ignored.push(...overriddenIn(data));
+  checkOptions(body, data);
   checkContinuation(data);
   const streaming = streamOf(data, ignored);
   const thinking = thinkingOf(data, refuse);
@@ -260,6 +286,8 @@ export function parseChatRequest(body: unknown, randomSeed: () => number, images
   const isStrict = data.response_format?.type === 'json_schema' && data.response_format.json_schema?.strict === true;
   const format = { param: 'response_format.json_schema.schema', schema: schemaOf(data.response_format), isStrict };
   const output = { tools, choice, parallel: data.parallel_tool_calls ?? true, format };
+  if (data.continue_final_message === true && isConstrained(output))
+    refuse('continue_final_message', "cannot be combined with 'response_format' or a forced tool call; leave one of them out");
   const { schemaNotes, ...request } = {
     messages: withSchema(withVerbosity(withOneSystem(messagesOf(data, { images, ignored })), data.verbosity), data.response_format),
     sampling: samplingOf(data, {

@@ -64,7 +64,11 @@ export function withAttachments(drafts: readonly DraftMessage[], { images, ignor
 
   const newest = new Set(
     Array.from(
-      newestUserMessages(sent, ({ parts }) => hasText(parts)),
+      newestUserMessages(
+        sent,
+        ({ parts }) => hasText(parts),
+        ({ parts }) => parts.some((part) => typeof part !== 'string'),
+      ),
       ({ parts }) => parts,
     ),
   );

@@ -180,9 +180,20 @@ function splitIfLong(message: ChatMessage): ChatMessage[] {
   );
 }
 
+/** Whether a grammar determines how the reply begins. It starts at the first generated token, so it cannot continue a text. */
+export function isConstrained({ format, choice }: RequestedOutput): boolean {
+  return format.schema !== undefined || (choice !== 'auto' && choice !== 'none');
+}
+
+/** Follows a last message of the assistant that is not to be continued. Many templates and servers refuse two of its messages in a row. */
+export const NEXT_TURN = { role: 'user', content: '[Write the next message.]' } as const;
+
 /** Validates a translated request against the contract, naming the client's own fields. @throws as `checkFinal` */
-export function checkedChatRequest(request: GenerationRequest, { tools, format }: RequestedOutput): GenerationRequest {
+export function checkedChatRequest(request: GenerationRequest, output: RequestedOutput): GenerationRequest {
+  const { tools, format } = output;
   const messages = request.messages?.flatMap(splitIfLong);
+  const last = messages?.at(-1);
+  if (last?.role === 'assistant' && last.content !== '' && !last.toolCalls && isConstrained(output)) messages?.push(NEXT_TURN);
   return checkFinal(GenerationRequest, { ...request, ...(messages && { messages }) }, (path) => {
     const [field, , index, part = ''] = path;
     if (field === 'toolUse') return `${tools[Number(index)]?.param}.${String(part)}`;

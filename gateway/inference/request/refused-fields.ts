@@ -26,6 +26,8 @@ export const SAMPLERS: RefusedFields = {
   ...refusing('top_n_sigma adaptive_target', USE_SAMPLERS, [-1, 0]),
 };
 
+export const OLLAMA_SAMPLERS: RefusedFields = Object.fromEntries(Object.entries(SAMPLERS).map(([name, rule]) => [`options.${name}`, rule]));
+
 const USE_TOOLS = "Use 'tools' and 'tool_calls'.";
 const OWN_TEMPLATE = "The grid applies the model's own chat template; send a prompt of your own to /v1/completions.";
 const USE_LIMITS = "A completion ends at the model's end token, at a string in 'stop', or at 'max_tokens'.";
@@ -74,12 +76,15 @@ const OTHER_ROUTE = "It belongs to another API; use this API's own field, or tha
 /** The fields that one of the chat, Responses and Messages APIs applies. Those whose schemas lack one refuse it. */
 export const OF_OTHER_APIS: RefusedFields = {
   ...refusing('system instructions documents previous_response_id stop stop_sequences text output_config output_format', OTHER_ROUTE),
-  ...refusing('reasoning reasoning_effort chat_template_kwargs min_p frequency_penalty presence_penalty repeat_last_n', OTHER_ROUTE),
+  ...refusing('reasoning reasoning_effort min_p frequency_penalty presence_penalty repeat_last_n', OTHER_ROUTE),
   ...refusing('messages logit_bias logprobs deterministic', OTHER_ROUTE),
   ...refusing('max_tokens max_completion_tokens max_output_tokens seed', OTHER_ROUTE, [-1]),
   ...refusing('thinking_token_budget thinking_budget thinking_budget_tokens reasoning_budget reasoning_budget_tokens', OTHER_ROUTE, [-1]),
   ...refusing('enable_thinking think thinking', OTHER_ROUTE, []),
   ...refusing('n quorum repeat_penalty repetition_penalty', OTHER_ROUTE, [0, 1]),
+  chat_template_kwargs: [
+    "Send it to /v1/chat/completions. Here, 'reasoning.effort' (Responses) or 'thinking' (Messages) controls reasoning.",
+  ],
   response_format: [OTHER_ROUTE, [{ type: 'text' }]],
   verbosity: [OTHER_ROUTE, ['medium']],
   parallel_tool_calls: [OTHER_ROUTE, [true]],

@@ -20,6 +20,7 @@ export const Item = z.discriminatedUnion('type', [
     type: z.literal('message').optional(),
     role: z.enum(['system', 'developer', 'user', 'assistant']),
     content: Content,
+    name: optional(textWithin(0, 1_000)),
     ...Ids,
   }),
   z.strictObject({ type: z.literal('function_call'), arguments: Arguments, ...Called }),

@@ -2,6 +2,7 @@ import { z } from 'zod';
 
 import type { ImageInput } from '#contract/inference/chat-image.ts';
 import { decodeReasoning } from '#gateway/inference/encoded-reasoning.ts';
+import { NEXT_TURN } from '#gateway/inference/request/chat-request.ts';
 import { MAX_BYTES, tooLarge } from '#gateway/inference/request/final-check.ts';
 import {
   JsonSchema,
@@ -94,6 +95,8 @@ const parseBody = bodyParser(Body, {
   prompt: ["This grid does not store prompts: send the text as 'instructions'."],
   previous_input_messages: ["Use 'input'."],
   max_tokens: ["Use 'max_output_tokens'."],
+  'text.format.schema': ["Set 'text.format.type' to 'json_schema'."],
+  'tools[].input_schema': ["Use 'parameters'."],
   'reasoning.mode': ["Use 'reasoning.effort'.", ['standard']],
   'reasoning.generate_summary': ["Use 'reasoning.summary'."],
 });
@@ -123,6 +126,7 @@ function chatContentOf(content: z.infer<typeof Content>): string | object[] {
 interface AssembledMessage {
   readonly role: string;
   readonly content: string | object[] | null;
+  readonly name?: string;
   tool_calls?: object[];
   readonly tool_call_id?: string;
   readonly reasoning_content?: string | undefined;
@@ -166,8 +170,14 @@ function messagesOf(items: readonly ConversationItem[], instructions: string | n
     } else if (item.type === 'function_call_output' || item.type === 'custom_tool_call_output') {
       messages.push({ role: 'tool', content: chatContentOf(item.output), tool_call_id: item.call_id });
     } else if (item.type === 'compaction') messages.push({ role: 'user', content: summaryOf(item) });
-    else messages.push({ role: item.role, content: chatContentOf(item.content), ...(item.role === 'assistant' ? reasoningFields : {}) });
+    else {
+      const { role, name, content } = item;
+      messages.push({ role, content: chatContentOf(content), ...(name ? { name } : {}), ...(role === 'assistant' ? reasoningFields : {}) });
+    }
   }
+  // An agent that is handed another's output replies to it.
+  const last = items.at(-1);
+  if (last !== undefined && 'role' in last && last.role === 'assistant' && last.status === 'completed') messages.push(NEXT_TURN);
   return messages;
 }
 
@@ -212,6 +222,7 @@ const IGNORED_NAMES = new Map([
   ['messages[].content[].type=image_url', 'input[].content[].type=input_image'],
   ['messages[].content[].type=file', 'input[].content[].type=input_file'],
   ['messages[].content[].type=input_audio', 'input[].content[].type=input_audio'],
+  ['messages[].name', 'input[].name'],
   [CALL_FIELDS.name, 'input[].name'],
   [CALL_FIELDS.callId, 'input[].call_id'],
   [CALL_FIELDS.resultId, 'input[].call_id'],
@@ -240,6 +251,8 @@ function itemsOf({ input }: Body, kept: Referable): readonly ConversationItem[] 
   if (typeof input === 'string') return [{ role: 'user', content: input }];
   let referred = 0;
   return input.flatMap((item, at): ConversationItem | readonly ConversationItem[] => {
+    if ('ignoredType' in item && /^input_(text|image|file|audio)$/.test(item.ignoredType))
+      refuse(`input[${at}]`, 'is a content part; put it into a message, as in {"role": "user", "content": [...]}');
     if ('ignoredType' in item) return readOtherItem(item.sent).items ?? [];
     if (item.type !== 'item_reference') return item;
     const known = kept.item(item.id, `input[${at}].id`);

@@ -73,6 +73,15 @@ it.each([
   [{ items: { $ref: 'Age' }, $defs: { a: { $id: 'Age', type: 'integer' }, b: { $id: 'Age' } } }, [1], ['a']],
   [{ items: { $ref: '#age' }, $defs: { a: { $anchor: 'age', type: 'integer' } } }, [1], ['a']],
   [{ type: 'string', enum: ['a'], nullable: true }, null, 'b'],
+  [{ anyOf: [{ type: 'string' }, { type: 'number' }], nullable: true }, null, true],
+  [{ allOf: [{ type: 'string' }], nullable: true }, null, 1],
+  [{ $ref: '#/$defs/a', nullable: true, $defs: { a: { type: 'string' } } }, null, 1],
+  [{ format: 'date-time' }, '2024-01-02T03:04:00', '2023-02-29T03:04:00'],
+  [{ format: 'time' }, '09:30:00', '25:30:00'],
+  [{ format: 'duration' }, 'PT1H5.5S', 'PT'],
+  [{ pattern: String.raw`^\w+ [\w-]+$` }, 'José Núñez-Gil', 'José !'],
+  [{ pattern: '^[[:digit:]]{2}$' }, '12', ':]]'],
+  [{ pattern: String.raw`^\pL$` }, 'é', 'pL'],
   [{ exclusiveMaximum: 2 ** 63 }, 2 ** 63 - 1, 2 ** 64],
   [{ minimum: 0, exclusiveMinimum: true }, 0.5, 0],
   [{ $schema: 'http://json-schema.org/draft-06/schema#', type: 'string' }, 'a', 1],
@@ -87,4 +96,12 @@ it.each([
 ])('the schema %j is checked', (schema, valid, invalid) => {
   const violations = [valid, invalid].map((value) => schemaViolation(JSON.stringify(value), JSON.stringify(schema)));
   expect(violations).toEqual([undefined, expect.any(String)]);
+});
+
+it('checks a recursive union whose tag follows its children', () => {
+  const branches = Array.from('abcdefgh', (op) => ({ type: 'object', properties: { arg: { $ref: '#' }, op: { const: op } } }));
+  const schema = JSON.stringify({ anyOf: [...branches, { type: 'integer' }] });
+  const nested = (leaf: string): string => `${'{"arg":'.repeat(20)}${leaf}${',"op":"h"}'.repeat(20)}`;
+  expect(schemaViolation(nested('1'), schema)).toBeUndefined();
+  expect(schemaViolation(nested('true'), schema)).toContain(' at #');
 });
