@@ -10,7 +10,9 @@ import type { AnswerPart } from '#contract/inference/tool-call-reader.ts';
  */
 
 export function customParameters(regex: string | undefined): object {
-  const pattern = regex && `^(?:${regex})$`;
+  // Flags are valid only at the start of a pattern.
+  const [flags = ''] = /^\(\?[is]+\)/.exec(regex ?? '') ?? [];
+  const pattern = regex && `${flags}^(?:${regex.slice(flags.length)})$`;
   const input = { type: 'string', description: 'The complete input of the tool, as plain text.', ...(pattern && { pattern }) };
   return { type: 'object', properties: { input }, required: ['input'], additionalProperties: false };
 }

@@ -109,7 +109,7 @@ function offeredOf(tool: z.infer<typeof Tool>, index: number, ignored: string[])
     const grammar = format?.type === 'grammar' ? format.grammar : undefined;
     const description = describeCustomTool(tool.custom.description, grammar);
     const regex = grammar?.syntax === 'regex' ? grammar.definition : undefined;
-    const input = { parameters: customParameters(regex), isStrict: regex !== undefined };
+    const input = { parameters: customParameters(regex), isStrict: false, isChecked: regex !== undefined };
     const param = `tools[${index}].custom`;
     return [{ param, schemaParam: `${param}.format`, name, description, ...input, isCustom: true }];
   }

@@ -168,8 +168,10 @@ function messagesOf({ messages }: Body, reading: Reading): ChatMessage[] {
     }
     const heading = headed.has(message) ? [`${message.name}:`] : [];
     if (message.role === 'assistant') return assistantMessageOf(message, heading, reading.ignored);
-    if (message.role === 'user')
-      return { role: 'user', parts: [...heading, ...ollamaImages(message.images, at), ...partsOf(message.content, at)] };
+    if (message.role === 'user') {
+      const parts = [...heading, ...ollamaImages(message.images, at), ...partsOf(message.content, at)];
+      return { role: 'user', parts, isHeaded: headed.has(message) };
+    }
     return { role: 'system', parts: [...heading, textOf(message.content)] };
   });
   try {

@@ -29,6 +29,8 @@ const hasText = (parts: readonly Part[]): boolean => parts.some((part) => typeof
 /** A message whose attachments have not been read yet. */
 export interface DraftMessage extends Omit<ChatMessage, 'content' | 'images'> {
   readonly parts: readonly Part[];
+  /** The first part is the speaker's name, which is no text of the message's own. */
+  readonly isHeaded?: boolean;
 }
 
 export interface Reading {
@@ -66,13 +68,13 @@ export function withAttachments(drafts: readonly DraftMessage[], { images, ignor
     Array.from(
       newestUserMessages(
         sent,
-        ({ parts }) => hasText(parts),
+        ({ parts, isHeaded }) => hasText(parts.slice(isHeaded ? 1 : 0)),
         ({ parts }) => parts.some((part) => typeof part !== 'string'),
       ),
       ({ parts }) => parts,
     ),
   );
-  const messages = drafts.toReversed().map(({ role, parts, ...rest }): ChatMessage => {
+  const messages = drafts.toReversed().map(({ role, parts, isHeaded: _isHeaded, ...rest }): ChatMessage => {
     return { role, ...joinParts(parts.map((part) => read(part, newest.has(parts)))), ...rest };
   });
   for (const field of leftOut) ignored.push(field);

@@ -26,6 +26,8 @@ export interface RequestedTool {
   readonly description: string | null | undefined;
   readonly parameters: object;
   readonly isStrict: boolean;
+  /** Its calls are checked like those of a strict tool, but its schema may have keywords that no grammar enforces. */
+  readonly isChecked?: boolean;
 }
 
 export interface RequestedOutput {
@@ -106,11 +108,11 @@ export function hasLooseTools(request: Pick<GenerationRequest, 'toolUse'>): bool
 function toolUseOf({ tools, choice, parallel }: RequestedOutput): ToolUse | undefined {
   if (tools.length === 0) return undefined;
   return {
-    tools: tools.map(({ name, description, parameters, isStrict }) => ({
+    tools: tools.map(({ name, description, parameters, isStrict, isChecked }) => ({
       name,
       ...(description == null ? {} : { description }),
       parameters: JSON.stringify(parameters),
-      ...(isStrict && { strict: true as const }),
+      ...((isStrict || isChecked) && { strict: true as const }),
     })),
     choice,
     parallel,

@@ -30,6 +30,7 @@ describe('an attachment', () => {
   it.each([
     [[...results, pdf, pdf, pdf]],
     [[...results, user('Stop.'), pdf]],
+    [[{ ...pdf, name: 'Ann' }, user('Total?')]],
     [[pdf, { role: 'system', content: 'Be brief.' }, user('Total?')]],
     [[user([CHAT.pdf, { type: 'text', text: 'Total?' }]), user('')]],
   ])('is refused if it is the user’s own and unanswered (%#)', (messages) => expect(() => CHAT.parse(messages)).toThrow('cannot be read'));

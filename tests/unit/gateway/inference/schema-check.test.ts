@@ -105,3 +105,12 @@ it('checks a recursive union whose tag follows its children', () => {
   expect(schemaViolation(nested('1'), schema)).toBeUndefined();
   expect(schemaViolation(nested('true'), schema)).toContain(' at #');
 });
+
+it.each(['(?i)may|june', String.raw`\p{Lu}\p{Ll}+`, String.raw`\bMay\b`])(
+  'the input of a custom tool is checked against %s, which no grammar enforces',
+  async (definition) => {
+    const tools = [{ type: 'custom', custom: { name: 'f', format: { type: 'grammar', grammar: { syntax: 'regex', definition } } } }];
+    expect(await outcomeOf({ tools }, call('{"input": "May"}'))).toBe('ok');
+    expect(await outcomeOf({ tools }, call('{"input": "May 7"}'))).toContain("'pattern' at #/input");
+  },
+);
