@@ -154,6 +154,12 @@ it.for(['cat da*/../b.csv', 'test -L dat$(echo a) && echo link', 'ls -F', 'echo 
   },
 );
 
+it('a plain run gets its own files behind a link to a folder', async () => {
+  const { shell } = await capturedHome({ 'data/a.txt': '1', 'data/b.txt': '2', 'project/data': '-> ../data' }, grid);
+  const run = await shell("corpgrid run --each 'data/*.txt' -- cat {file}");
+  expect(run, run.stderr).toMatchObject({ code: 0, stdout: '12', trials: 0 });
+});
+
 it('a plain run needs no repair for a link that it does not use', async () => {
   const { shell } = await capturedHome({ data: null, 'project/data': '-> ../data', 'project/m.py': 'import json' }, grid);
   const run = await shell('corpgrid run -- sh -c "python3 m.py; find . -type l; cat *.py"');

@@ -157,8 +157,10 @@ it('continues from its applied files that git ignores, and gives them one time t
   expect(await corpgrid('results', job, '--apply'), third.stderr).toMatchObject({ code: 0 });
   await writeFiles(folder, { 'src/a': '', 'src/.htaccess': '' });
   const last = await corpgrid('run', '--apply', '--', 'sh', '-c', 'cat out/log; ls out; rm -r out src');
-  expect(last).toMatchObject({ stdout: '3empty\nlog\n', stderr: expect.stringMatching(/src stays.*such as hidden/) });
-  expect(await readdir(folder)).not.toContain('out');
+  expect(last).toMatchObject({ code: 1, stdout: '3empty\nlog\n' });
+  const [, advice = ''] = /src\/\.htaccess\. Run corpgrid (.*--hidden)/.exec(last.stderr) ?? [];
+  expect(await corpgrid(...advice.split(' ')), last.stderr).toMatchObject({ code: 0 });
+  expect((await readdir(folder)).filter((name) => ['out', 'src'].includes(name))).toEqual([]);
 });
 
 it('leaves no stale product that `make` takes for current, after local work during a job', async () => {

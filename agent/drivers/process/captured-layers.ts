@@ -81,6 +81,16 @@ function readIndex({ folder, entries }: Layer): CaptureIndex | undefined {
   return CaptureIndex.safeParse(parseJson(readFileSync(path.join(folder, CAPTURE_INDEX), 'utf8'))).data;
 }
 
+/** The links are placed last, so the stand-in of one must give way to what these layers have at its path, such as a shard's own file. */
+function withoutCovered(links: Layer, layers: readonly Layer[]): Layer {
+  const isCovered = (name: string): boolean =>
+    layers.some(({ entries }) => entries.some((entry) => entry.path === name || entry.path.startsWith(`${name}/`)));
+  return {
+    ...links,
+    entries: links.entries.filter((entry) => entry.type !== 'link' || entry.target !== STAND_INS || !isCovered(entry.path)),
+  };
+}
+
 function planRoot(given: Layer, work: readonly Layer[], view: Capture, isWatched: boolean): CapturedRoot {
   const { workdir } = view;
   const index = given === NO_BUNDLE ? EMPTY_INDEX : readIndex(given);
@@ -138,8 +148,11 @@ export function splitCaptured(layers: readonly Layer[], view: Capture, isWatched
   const key = [given.timeOf, view.workdir, hasRoot(view), ...work.flatMap(({ isOwn, folder }) => (isOwn ? [] : folder))];
   let cached = planned.get(given.entries);
   if (cached?.key.length !== key.length || cached.key.some((each, n) => each !== key[n])) {
-    cached = { key, root: planRoot(given, work, view, isWatched) };
+    const root = planRoot(given, work, view, isWatched);
+    const shared = work.filter(({ isOwn }) => !isOwn);
+    cached = { key, root: { ...root, links: withoutCovered(root.links, shared) } };
     planned.set(given.entries, cached);
   }
-  return { ...cached.root, view, work: [...cached.root.standIns, ...work] };
+  const own = work.filter(({ isOwn }) => isOwn);
+  return { ...cached.root, view, links: withoutCovered(cached.root.links, own), work: [...cached.root.standIns, ...work] };
 }
