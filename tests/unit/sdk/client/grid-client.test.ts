@@ -174,14 +174,14 @@ it('a download fails when its coordinator stalls, and the next one comes from an
 });
 
 it("the error in an entity's stream is not lost when several addresses are configured", async () => {
-  const error = { code: 'ENTITY_CRASHED', message: 'it threw' };
+  const error = { code: 'NOT_FOUND', message: 'the deployment was deleted' };
   const one = await scriptedHttp({
     '/call': (response) =>
       response.writeHead(200, { 'content-type': 'text/event-stream' }).end(`event: error\ndata: ${JSON.stringify(error)}\n\n`),
   });
   const client = createGridClient({ url: `${one.url},${(await scriptedHttp({})).url}`, key: 'cg_test' });
-  const outcome = await followCall((signal) => client.open('/call', signal), { part() {}, restart() {} }, new AbortController().signal);
-  expect(outcome).toMatchObject({ outcomes: [{ error }] });
+  const outcome = followCall((signal) => client.open('/call', signal), { part() {}, restart() {} }, new AbortController().signal);
+  await expect(outcome).rejects.toMatchObject(error);
 });
 
 it.each([
