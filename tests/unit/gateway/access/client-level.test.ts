@@ -48,7 +48,10 @@ it('a request without a level can use exactly the routes of the manual and of th
   const described = Object.entries(paths).flatMap(([path, item]) => Object.keys(item).map((method) => `${method.toUpperCase()} ${path}`));
   expect(described.toSorted()).toEqual(open.toSorted());
   // Programs rely on each route that a release has documented, so only new routes may be added here.
-  expect((await routesOpenTo(LEVEL)).filter((route) => !open.includes(route))).toEqual(['POST /api/jobs/{id}/publish']);
+  expect((await routesOpenTo(LEVEL)).filter((route) => !open.includes(route))).toEqual([
+    'POST /api/jobs/{id}/publish',
+    'GET /api/deployments/{name}/options',
+  ]);
 });
 
 it.each([LEVEL - 1, LEVEL + 1])('a client of level %i can use only the routes without a key, update itself and log out', async (level) => {
