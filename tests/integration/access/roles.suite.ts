@@ -77,10 +77,9 @@ export function rolesSuite(sceneOf: () => Scene): void {
       expect(await listed(client, '/v1/models')).toEqual([]);
       expect(await client.get('/api/models')).toEqual([]);
       for (const list of ['tags', 'ps']) expect(await client.get(`/api/${list}`)).toEqual({ models: [] });
-      for (const route of ['show', 'chat', 'generate', 'embed', 'embeddings'])
-        await expect(client.post(`/api/${route}`, { ...OLLAMA_CHAT, model: `${MODEL}:latest` }), route).rejects.toThrow(
-          /404|does not exist/,
-        );
+      const bodies = { show: {}, chat: OLLAMA_CHAT, generate: { prompt: 'a' }, embed: { input: 'a' }, embeddings: { prompt: 'a' } };
+      for (const [route, body] of Object.entries(bodies))
+        await expect(client.post(`/api/${route}`, { ...body, model: `${MODEL}:latest` }), route).rejects.toThrow(/404|does not exist/);
     });
 
     it('hold in batches, and an inference key sees only its own batches and files', async () => {
