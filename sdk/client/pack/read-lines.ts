@@ -72,7 +72,8 @@ export async function* readLines(source: TextSource): AsyncGenerator<string[]> {
   const last = Buffer.concat(pending);
   // Some DOS programs end a file with Ctrl-Z.
   const rest = last.at(-1) === 0x1a ? last.subarray(0, -1) : last;
-  if (rest.length > 0) yield decoder.decode(Buffer.concat([rest, Buffer.of(LF)]));
+  if (rest.length > 0) yield decoder.decode(Buffer.concat([rest, Buffer.of(LF)]), true);
+  if (decoder.cut) throw decoder.cut;
 }
 
 export interface WholeText {
@@ -147,10 +148,22 @@ const UTF8_SEQUENCE = /[\xc2-\xdf][\x80-\xbf]|[\xe0-\xef][\x80-\xbf]{2}|[\xf0-\x
 /** A letter before punctuation, as in `Fuß“`, is UTF-8 by chance. `Â`, `Ã` and `â` are not, because they start its most common characters. */
 const WORD_END = /^[^\xc2\xc3\xe2][\x85\x91-\x97\x99\xa0\xab\xae\xb0\xb2-\xb4\xb7\xb9\xbb]+$/;
 
+/** The start of a UTF-8 character at the end of a word, where it is implausible as Windows-1252. */
+const CUT_CHARACTER = /(?:[\xc2\xc3\xe2\xf0]|(?<=[a-z])[\xc4-\xde]|[\xe0-\xf4][\x80-\xbf]{1,2})(?![A-Za-z\x80-\xff])/g;
+
+/** Whether the line is ASCII except for parts of UTF-8 characters. At either end of a file, any such part may result from a cut. */
+function isCutUtf8(latin1: string, startsFile: boolean, endsFile: boolean): boolean {
+  let rest = startsFile ? latin1.replace(/^[\x80-\xbf]{1,3}/, '') : latin1;
+  if (endsFile) rest = rest.replace(/[\xc2-\xf4][\x80-\xbf]{0,2}$/, '');
+  return !/[\x80-\xff]/.test(rest.replace(CUT_CHARACTER, (part) => (WORD_END.test(part) ? part : '')));
+}
+
 /** Decodes blocks of whole lines. The first line that is not ASCII decides between UTF-8 and Windows-1252. */
 class LineDecoder {
   /** The number of the next line, from 1. */
   line = 1;
+  /** The error for a file in which nothing but cut UTF-8 characters suggests Windows-1252; null once something else does. */
+  cut: GridError | null | undefined;
   readonly #source: TextSource;
   #first: { readonly isUtf8: boolean; readonly line: number } | null = null;
 
@@ -158,21 +171,21 @@ class LineDecoder {
     this.#source = source;
   }
 
-  decode(block: Buffer): string[] {
+  decode(block: Buffer, endsFile = false): string[] {
     const isPlain = !block.includes(0) && (this.#first?.isUtf8 === true ? isUtf8(block) : isAscii(block));
     const lines = block
       .toString(isPlain ? 'utf8' : 'latin1')
       .split(LINE_END)
       .slice(0, -1);
     return lines.map((line) => {
-      const text = isPlain ? line : this.#decodeLine(line);
+      const text = isPlain ? line : this.#decodeLine(line, endsFile);
       this.line += 1;
       // Files that were joined with `cat` have a byte order mark at the start of each.
       return text.startsWith('\ufeff') ? text.replace(/^\ufeff+/, '') : text;
     });
   }
 
-  #decodeLine(latin1: string): string {
+  #decodeLine(latin1: string, endsFile: boolean): string {
     const { name, warn } = this.#source;
     const refuse = (problem: string): GridError => lineError(name, this.line, problem, SAVE_AS_UTF8);
     const bytes = Buffer.from(latin1, 'latin1');
@@ -186,6 +199,8 @@ class LineDecoder {
     if (NOT_WESTERN.test(latin1)) throw refuse('is neither UTF-8 nor Windows-1252');
     if (latin1.match(UTF8_SEQUENCE)?.some((sequence) => !WORD_END.test(sequence)) === true)
       throw refuse('is UTF-8 only in part: a character is cut off, or the file mixes encodings');
+    if (!isCutUtf8(latin1, this.line === 1, endsFile)) this.cut = null;
+    else if (this.cut === undefined) this.cut = refuse('has a UTF-8 character that is cut off, or is not UTF-8');
     const text = new TextDecoder('windows-1252').decode(bytes);
     if (first.line === this.line) {
       const at = latin1.search(/[\x80-\xff]/);

@@ -43,7 +43,7 @@ describe('the text reader', () => {
     });
   });
 
-  it.each(['Muñoz', '5 µm', '£5', '«CAFÉ»', '»groß«', '1\u00a0000'])(
+  it.each(['Muñoz', '5 µm', '£5', '«CAFÉ»', '»groß«', '1\u00a0000', 'café', 'voilà', 'SÃO', 'PÅ', 'IRMÃ é'])(
     'reads %s in a short table that Excel saved as Windows-1252',
     async (value) => {
       expect((await read(latin1(`a\r\n${value}\r\n`))).lines).toEqual(['a', value]);
@@ -63,6 +63,9 @@ describe('the text reader', () => {
       expect.stringMatching(/^line 1 of a.txt is (UTF-8 only in part|neither)/),
       Buffer.from(text).subarray(0, -1),
     ]),
+    ...['sch\xc3', 'a \xe6\x97', 'a \xe6', 'a \xf0\x9f\x98', 'sch\xc3\nb\n', 'it\xe2\x80,1\nz\xc5,2\n', '\xbcber\n'].map(
+      (text): [string, Buffer] => ['line 1 of a.txt has a UTF-8 character that is cut off, or is not UTF-8', latin1(text)],
+    ),
     ['line 2 of a.txt contains a NUL byte: the file is binary, or mixes UTF-16 with another encoding', latin1('name\na\0b\n')],
     ['a.txt is UTF-16 that is damaged or cut off, in line 2 or later', latin1('\xff\xfea\0\n\0b')],
     ['a.txt is UTF-32', latin1('\xff\xfe\0\0a\0\0\0')],
