@@ -1,7 +1,7 @@
-import { existsSync } from 'node:fs';
+import { existsSync, globSync } from 'node:fs';
 import path from 'node:path';
 
-import { escapeGlob, literalOf } from '#runtime/files/glob.ts';
+import { escapeGlob } from '#runtime/files/glob.ts';
 import { findDocuments } from '#sdk/client/batches/file-rows.ts';
 import { placeOf } from '#sdk/client/pack/find-inputs.ts';
 import { Packing } from '#sdk/client/pack/packing.ts';
@@ -17,7 +17,7 @@ function rootOf(location: string): string {
 /**
  * The patterns of `--exclude` for a `Packing` of `folder`. A path may start there, or in a folder of `--each`.
  *
- * @throws GridError if a name or path matches nothing, because a typo would send the files that it was meant for
+ * @throws GridError if a pattern matches nothing, because a typo would send the files that it was meant for
  */
 export async function excludesOf(folder: string, each: readonly string[], exclude: readonly string[]): Promise<string[]> {
   const packing = new Packing(folder, { fromFlags: true });
@@ -31,12 +31,11 @@ export async function excludesOf(folder: string, each: readonly string[], exclud
     const below = isPath ? prefixes.map((prefix) => `${negation}/${path.posix.join(prefix, pattern)}`) : [];
     const forms = [...excludesOfFlag(given), ...below];
     all.push(...forms);
-    // A pattern such as `*.tmp` is about files that may or may not be there.
-    if (negation !== '' || literalOf(pattern.replace(/^\.?\//, '').split('/', 1)[0] ?? '') === null) continue;
     // The pattern of `--each` may already omit what is named.
-    const existsIn = (root: string): boolean => existsSync(path.join(root, pattern.replace(/\/[^/]*\*[^/]*$/, '')));
+    const existsIn = (cwd: string): boolean =>
+      existsSync(path.join(cwd, pattern)) || globSync(pattern.replace(/^\//, ''), { cwd }).length > 0;
     candidates ??= [...(await findDocuments(packing, each)), ...packing.leftOut];
-    const only = new Packing(folder, { exclude: forms });
+    const only = new Packing(folder, { exclude: forms.map((form) => form.slice(negation.length)) });
     if (candidates.some((file) => only.excludes(file.path, file.location)) || [folder, ...roots].some(existsIn)) continue;
     throw badFlag('--exclude', `${given} matches none of the files of --each`, 'correct it, or omit it');
   }

@@ -24,10 +24,13 @@ it.each(['private', 'private/', 'private/*', 'private/s.txt', '/private', './pri
   },
 );
 
-it.each(['privte', 'privte/*', 'private,old', 'docs/private/t.txt'])('--exclude %s is refused', async (pattern) => {
-  await expect(filesOf('docs', pattern)).rejects.toThrow('matches none');
-});
+it.each(['privte', 'privte/*', 'private,old', 'docs/private/t.txt', '*.tx', '*/s.text', 'private/*.tx', '**/privat/*', '!b*'])(
+  '--exclude %s is refused',
+  async (pattern) => {
+    await expect(filesOf('docs', pattern)).rejects.toThrow('matches none');
+  },
+);
 
-it.each(['*.tmp', 'private', 'private/*.tmp', 'docs/private', 'docs/*.tmp'])('--exclude %s may have nothing to omit', async (pattern) => {
+it.each(['private', 'private/*.txt', 'docs/private', 'priv*'])('--exclude %s may name what --each omits', async (pattern) => {
   expect(await filesOf('docs/*.txt', pattern)).toEqual(['docs/a.txt']);
 });
