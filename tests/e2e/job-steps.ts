@@ -31,3 +31,19 @@ export async function downloadResults(page: Page): Promise<{ readonly folder: st
 export async function unfold(page: Page, title: string): Promise<void> {
   await page.locator('summary', { hasText: title }).click();
 }
+
+/** Drops files or folders of this machine on the page, as a file manager does. */
+export async function dropFiles(page: Page, files: readonly string[]): Promise<void> {
+  const box = await page
+    .getByRole('group', { name: 'Files' })
+    .getByText('Drop files')
+    .evaluate((element) => {
+      element.scrollIntoView({ block: 'center' });
+      return element.getBoundingClientRect().toJSON() as DOMRect;
+    });
+  const session = await page.context().newCDPSession(page);
+  const data = { items: [], files: [...files], dragOperationsMask: 1 };
+  for (const type of ['dragEnter', 'dragOver', 'drop'] as const)
+    await session.send('Input.dispatchDragEvent', { type, x: box.x, y: box.y, data });
+  await page.getByRole('button', { name: `Remove ${path.basename(files[0])}` }).waitFor();
+}

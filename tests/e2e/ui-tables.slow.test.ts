@@ -1,11 +1,15 @@
-import { readFile } from 'node:fs/promises';
+import { readFile, writeFile } from 'node:fs/promises';
+import path from 'node:path';
 
 import { expect, it } from 'vitest';
 
 import { echoUpstream } from '#tests/support/echo-upstream.ts';
+import { writeFiles } from '#tests/support/file-sets.ts';
+import { temporaryFolder } from '#tests/support/temporary-folder.ts';
 import { waitUntil } from '#tests/support/wait-until.ts';
 
 import { checkView } from './check-view.ts';
+import { downloadResults, dropFiles } from './job-steps.ts';
 import { describeRealGridUi } from './real-grid-ui.ts';
 
 describeRealGridUi('tables and batches', (ui) => {
@@ -90,5 +94,52 @@ describeRealGridUi('tables and batches', (ui) => {
     await page.getByRole('heading', { name: 'Models', exact: true }).waitFor();
     expect(await download('Responses of tickets.csv')).toContain('SLOW');
     await checkView(page, 'batches');
+  });
+
+  it('reads a dropped folder again for each run, and asks again for a picked one', async () => {
+    const top = await temporaryFolder('drop');
+    await writeFiles(top, { 'docs/a.txt': 'a', 'docs/b.txt': 'b' });
+    const docs = path.join(top, 'docs');
+    const upstream = await echoUpstream(() => false);
+    upstream.card.id = 'reader';
+    await ui.grid.startAgent('bob', { more: ['--upstream', upstream.url] });
+    await waitUntil('the model is offered', async () => (await ui.grid.client.models()).some(({ name }) => name === 'reader'));
+    const page = await ui.open('/models/reader');
+    async function run(expected: string): Promise<void> {
+      await page.getByRole('button', { name: 'Run', exact: true }).click();
+      await page.getByText(expected).waitFor();
+    }
+    await dropFiles(page, [docs]);
+    await run('2 of 2 rows answered');
+    await writeFiles(top, { 'docs/a.txt': 'edited', 'docs/below/c.txt': 'c' });
+    await run('3 of 3 rows answered (1 answer reused)');
+
+    await page.getByLabel('Folder to add').setInputFiles(docs);
+    await run('3 of 3 rows answered (3 answers reused)');
+    await writeFiles(top, { 'docs/d.txt': 'd' });
+    await run('cannot tell whether the folder docs has changed');
+    await page.getByLabel('Folder to add').setInputFiles(docs);
+    await run('4 of 4 rows answered');
+  });
+
+  it.each(['dropped', 'picked'])('never runs the old version of a %s script that was edited', async (how) => {
+    const script = path.join(await temporaryFolder('drop'), 'say.sh');
+    await writeFile(script, 'echo old');
+    const page = await ui.open('/jobs/new');
+    const pick = () => page.getByLabel('Files to add').setInputFiles(script);
+    const submit = () => page.getByRole('button', { name: 'Submit job' }).click();
+    await (how === 'dropped' ? dropFiles(page, [script]) : pick());
+    await page.getByRole('textbox', { name: 'Command' }).fill('sh say.sh');
+    await page.locator('[aria-label="What will run"][aria-busy=false]', { hasText: 'sh say.sh' }).waitFor();
+    await writeFile(script, 'echo edited');
+    await submit();
+    if (how === 'picked') {
+      const error = page.getByText('“say.sh” was changed or removed');
+      await error.waitFor();
+      await pick();
+      await error.waitFor({ state: 'detached' });
+      await submit();
+    }
+    expect(Object.values((await downloadResults(page)).files)).toContain('edited\n');
   });
 });

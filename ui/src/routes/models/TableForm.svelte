@@ -23,6 +23,7 @@
   import type { DroppedFile } from '../../platform/mounted-files.ts';
   import type { AnsweredTable, TableRunner } from '../../worker/table.worker.ts';
   import { isCancellation, UploadTask } from '../../worker/upload-task.ts';
+  import { expirePickedFolders } from '../jobs/new/dropped-files.ts';
   import FileDrop from '../jobs/new/FileDrop.svelte';
 
   /** The form of `corpgrid batches run --model`. */
@@ -46,6 +47,7 @@
   const settings = $derived(JSON.stringify([model, form, questions.filter(({ column, text, choices }) => column + text + choices !== '')]));
   let step = $state<string | null>(null);
   let result = $state.raw<(AnsweredTable & { name: string; input: typeof files; settings: string }) | null>(null);
+  let drop: FileDrop;
   let task: UploadTask<TableRunner> | null = null;
   onDestroy(() => task?.close());
 
@@ -85,6 +87,7 @@
   }
 
   async function run(): Promise<void> {
+    if (!(await drop.refresh())) return;
     const source = sourceOf();
     const flags = flagsOf(source);
     const only = source.csv ?? source.jsonl ?? '';
@@ -99,6 +102,7 @@
     try {
       const onProgress = proxy((text: string) => void (step &&= text));
       result = { name, ...origin, ...(await task.call((remote) => remote.run(key, all, flags, format, onProgress), (path) => LABELS[path] ?? 'Files')) };
+      expirePickedFolders();
     } catch (failure) {
       if (!isCancellation(failure)) throw failure;
     } finally {
@@ -110,7 +114,7 @@
 
 <Section title="Run on a table" hint="The same table comes back with the answers. A second run sends only new and failed rows.">
   <Form submit="Run" onsubmit={run}>
-    <FileDrop {files} hint="One CSV or JSONL table, or text files that become one row each. Add them again after a change." {onchange} />
+    <FileDrop bind:this={drop} {files} hint="One CSV or JSONL table, or text files that become one row each." {onchange} />
     {#if isAmbiguous}
       <CheckField label="This file is a table with a header" bind:checked={form.isTable} />
     {/if}

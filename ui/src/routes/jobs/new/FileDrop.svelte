@@ -1,4 +1,6 @@
 <script lang="ts">
+  import { tick } from 'svelte';
+
   import { listed } from '#sdk/client/pack/amounts.ts';
 
   import { Action } from '../../../parts/action.svelte.ts';
@@ -7,7 +9,7 @@
   import Notice from '../../../parts/Notice.svelte';
   import Problem from '../../../parts/Problem.svelte';
   import type { DroppedFile } from '../../../platform/mounted-files.ts';
-  import { droppedFiles, type Item, pickedFiles, topNameOf, withAdded, withRestored } from './dropped-files.ts';
+  import { currentFiles, droppedFiles, expirePickedFolders, type Item, pickedFiles, topNameOf, withAdded, withRestored } from './dropped-files.ts';
 
   /** The files of a job. The whole window accepts a drop, so that a miss does not open the file in place of the form. */
   const { files, hint, onchange }: { files: readonly DroppedFile[]; hint: string; onchange: (files: readonly DroppedFile[]) => void } = $props();
@@ -15,6 +17,7 @@
   const action = new Action();
   let isOver = $state(false);
   let replaced = $state.raw<readonly Item[]>([]);
+  let group: HTMLElement;
   let filePicker: HTMLInputElement;
   let folderPicker: HTMLInputElement;
 
@@ -29,6 +32,18 @@
     onchange(next.all);
   }
 
+  /** Call it before a submission. Passes changes on disk to `onchange`, or asks for a file again and resolves to false. */
+  export async function refresh(): Promise<boolean> {
+    const isCurrent = await action.run(async () => {
+      const before = files;
+      const current = await currentFiles(before);
+      if (files === before && current !== before) onchange(current);
+    });
+    await tick();
+    if (!isCurrent) group.scrollIntoView({ block: 'nearest' });
+    return isCurrent;
+  }
+
   function keepBoth(): void {
     onchange(withRestored(files, replaced));
     replaced = [];
@@ -38,6 +53,7 @@
   function remove(name?: string): void {
     const stays = (file: DroppedFile): boolean => name !== undefined && topNameOf(file) !== name;
     replaced = replaced.filter((item) => item.every(stays));
+    action.clear();
     onchange(files.filter(stays));
   }
 
@@ -61,9 +77,9 @@
   }
 </script>
 
-<svelte:window {ondragover} {ondrop} ondragleave={() => (isOver = false)} />
+<svelte:window {ondragover} {ondrop} ondragleave={() => (isOver = false)} onblur={expirePickedFolders} />
 
-<div class={['drop stack', { over: isOver }]} role="group" aria-label="Files">
+<div bind:this={group} class={['drop stack', { over: isOver }]} role="group" aria-label="Files">
   <div class="toolbar">
     <p><b>{action.busy ? 'Listing the files…' : 'Drop files or folders here'}</b><br /><span class="quiet">{hint}</span></p>
     <div class="end">
@@ -73,7 +89,7 @@
   </div>
   <input bind:this={filePicker} type="file" multiple hidden aria-label="Files to add" onchange={onpicked} />
   <input bind:this={folderPicker} type="file" webkitdirectory hidden aria-label="Folder to add" onchange={onpicked} />
-  {#if action.problem}<Problem problem={action.problem} title="The files could not be added." />{/if}
+  {#if action.problem}<Problem problem={action.problem} />{/if}
   {#if replaced.length > 0}
     <Notice tone="warn" role="alert">
       <div class="toolbar">

@@ -73,6 +73,7 @@
   let isSubmitting = $state(false);
   /** Why the last press of Submit has submitted nothing. */
   let refusal = $state<string | null>(null);
+  let drop: FileDrop;
   let submission: Submission | null = null;
   /** Whether `submission` has packed what the form shows, with all data. */
   let isPacked = false;
@@ -156,6 +157,7 @@
 
   /** Only a warning that the user has not seen needs a second press, and the form then says so. */
   async function submit(): Promise<void> {
+    if (!(await drop.refresh())) return;
     isSubmitting = true;
     refusal = null;
     try {
@@ -218,7 +220,7 @@
         <Notice tone="note"><p>{lowered.note}</p></Notice>
         <CheckField label="Cancel the waiting job when this one is submitted" bind:checked={cancelsEarlier} />
       {/if}
-      <FileDrop {files} onchange={setFiles} hint={'jobFile' in request ? 'A job file and the files that it names.' : isRepeated ? 'New or corrected files. An added file replaces the one with the same path.' : 'Programs and inputs. A file with a shard of its own goes only to that shard.'} />
+      <FileDrop bind:this={drop} {files} onchange={setFiles} hint={'jobFile' in request ? 'A job file and the files that it names.' : isRepeated ? 'New or corrected files. An added file replaces the one with the same path.' : 'Programs and inputs. A file with a shard of its own goes only to that shard.'} />
       {#if 'jobFile' in request}
         <SelectField label="Job file" options={jobFiles.length === 0 ? [{ value: '', text: 'Add a YAML or JSON file above' }] : jobFiles.map((path) => ({ value: path, text: path }))} bind:value={jobFile} />
         {@render whatWillRun()}
