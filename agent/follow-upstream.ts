@@ -1,3 +1,4 @@
+import { randomBytes } from 'node:crypto';
 import { setMaxListeners } from 'node:events';
 
 import { createHttpClient, type HttpClient, ServedError } from '#agent/inference/http-engine/http-client.ts';
@@ -39,6 +40,8 @@ export async function followUpstream(
   let models: ListedModel[] = [];
   /** By id. An offer without weights stands for these. */
   const firstWeights = new Map<string, string>();
+  /** The JSON of each card of the last list, by id. Null for a model that a router has not loaded. */
+  let lastCards = new Map<string, string | null>();
   let queries = 0;
   let timer: Cancellable | undefined;
   let isCancelled = false;
@@ -61,8 +64,17 @@ export async function followUpstream(
       // Drop the publisher's prefix before a slash.
       name: (id.split('/').findLast(Boolean) ?? id).slice(0, 120),
       ...termsOf(sha256Hex(Buffer.from(`upstream:${id}`)), used),
+      registration: registrationOf(traits),
       engine,
     };
+  }
+
+  /** Starts new registrations for the selected models, because the server may have loaded other weights. Their requests continue. */
+  function registerAgain(isSelected: (id: string) => boolean): void {
+    for (const model of models) {
+      const offer = known.get(JSON.stringify(model));
+      if (offer !== undefined && isSelected(model.id)) offers.observe(offer.engine, { registration: registrationOf(model) });
+    }
   }
 
   function versionOf(cards: Awaited<ReturnType<typeof modelCards>>): string {
@@ -73,6 +85,9 @@ export async function followUpstream(
     const cards = await modelCards(createHttpClient(url, key));
     unreached = 0;
     if (versionOf(cards) === listed) return;
+    const earlier = lastCards;
+    lastCards = new Map(cards.map((card) => [card.id, card.status && !card.meta ? null : versionOf([card])]));
+    registerAgain((id) => typeof earlier.get(id) === 'string' && earlier.get(id) !== lastCards.get(id));
     const { described, isComplete } = await describe(createHttpClient(rootOf(url), key), cards);
     const isFinal = isComplete || queries === MAX_QUERIES - 1;
     models = described.map((model) => {
@@ -107,6 +122,7 @@ export async function followUpstream(
     listed = null;
     // A server that only answers late may be busy with the grid's requests.
     const isUnreached = error instanceof ServedError && error.cause instanceof TypeError;
+    if (isUnreached || (error instanceof ServedError && (error.status ?? 0) >= 500)) registerAgain(() => true);
     unreached = isUnreached ? unreached + 1 : 0;
     if (unreached >= MAX_UNREACHED) stopped.abort();
   }
@@ -130,6 +146,11 @@ export async function followUpstream(
       timer?.cancel();
     },
   };
+}
+
+/** Only Ollama's digest identifies weights. A fine-tuned model has the size of its base. */
+function registrationOf({ kind, weights }: Pick<ListedModel, 'kind' | 'weights'>): string {
+  return (kind === 'ollama' ? weights : undefined) ?? randomBytes(6).toString('base64url');
 }
 
 /** Each loaded model of the server listens to it. */

@@ -225,7 +225,7 @@ export class ModelCatalog {
 
   /** A model whose traits have changed is withdrawn and offered again, unless a running request has observed them. */
   #changeOffer(before: Offer, offer: Offer): void {
-    const late = { takesTools: true, contextSize: 0, isContextAssumed: true };
+    const late = { takesTools: true, contextSize: 0, isContextAssumed: true, registration: '' };
     const isSame = (a: OfferedModel, b: OfferedModel): boolean =>
       a.name === b.name && isDeepStrictEqual({ ...a, ...late }, { ...b, ...late });
     const isIn = ({ models }: Offer, model: OfferedModel): boolean => models.some((other) => isSame(other, model));
@@ -380,6 +380,11 @@ export class ModelCatalog {
     };
   }
 
+  #registrationsOf(model: ModelRow): string[] {
+    const offered = this.#permittedOffers(model.name).filter((one) => isServedBy(one, model));
+    return [...new Set(offered.flatMap(({ registration }) => registration ?? []))];
+  }
+
   /** A device that may not run the model must not make its name ambiguous. */
   #permittedOffers(name: string): OfferedModel[] {
     const limits = this.settingsOf(name);
@@ -406,6 +411,7 @@ export class ModelCatalog {
       images: imageInputOf({ stored: row, serving: this.#serving, offering }),
       hasReadImages: hasPassed(trial ?? row?.trial, 'images'),
       ...this.#serverTraits(model),
+      registrations: model.size === UPSTREAM_SIZE && server === undefined ? this.#registrationsOf(model) : undefined,
       fixedName: this.#fixedNameOf(entry),
     };
     // Until a server has run, it gets images but is not listed as reading them.

@@ -340,6 +340,7 @@ export interface OfferedModel extends ModelRow, ServerAbilities<true> {
   readonly isContextAssumed?: true | undefined;
   readonly chatContextSize?: number | undefined;
   readonly weights?: string | undefined;
+  readonly registration?: string | undefined;
 }
 
 /** The distinct values that the servers of a model report. The contexts ascend. */
@@ -366,6 +367,8 @@ export interface FoundModel extends ServerAbilities<boolean> {
   /** The context of a chat, if that in `model` is the lower limit of a server's embeddings. */
   readonly chatContextSize?: number | undefined;
   readonly variants?: ServerVariants | undefined;
+  /** The `registration` of each upstream that offers the model now. Undefined if the grid has its file, or starts its server. */
+  readonly registrations?: readonly string[] | undefined;
   /** Changes with the files that upstreams report for the model. */
   readonly weights?: string | undefined;
   /** Set if devices offer another model under this name, or if it first meant another upstream model. Requests must use this one. */

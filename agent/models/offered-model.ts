@@ -22,7 +22,10 @@ export interface OfferedModel {
 }
 
 /** A model of an upstream server. Its hash is derived from its upstream name, so equal names count as the same model. */
-export interface OfferedUpstream extends Pick<UpstreamReport, 'isContextAssumed' | 'kind' | ServerAbility | 'chatContextSize' | 'weights'> {
+export interface OfferedUpstream extends Pick<
+  UpstreamReport,
+  'isContextAssumed' | 'kind' | ServerAbility | 'chatContextSize' | 'weights' | 'registration'
+> {
   readonly name: string;
   readonly file: Pick<ModelFile, 'sha256' | 'size'>;
   readonly adapter?: undefined;

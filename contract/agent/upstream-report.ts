@@ -17,6 +17,8 @@ export const UpstreamReport = z.object({
   ...abilitiesFrom(() => z.literal(true).optional()),
   /** Tells different files apart that servers offer under one id. */
   weights: z.string().max(100).optional(),
+  /** Stays the same only while the weights do: their digest, or else a random id that ends when the server may have loaded others. */
+  registration: z.string().max(100).optional(),
   /** The context of a chat, if `contextSize` is the lower limit of the server's embeddings. */
   chatContextSize: z.int().positive().optional(),
   sequences: z.int().min(1).max(4096),

@@ -1,17 +1,19 @@
 import { randomUUID } from 'node:crypto';
 import type { Stats } from 'node:fs';
-import { chmod, chown, mkdir, realpath, rm, stat, writeFile } from 'node:fs/promises';
+import { mkdir, open, realpath, rm, stat, writeFile } from 'node:fs/promises';
 import path from 'node:path';
+import { isDeepStrictEqual } from 'node:util';
 
 import { Refusal } from '#runtime/actor/errors.ts';
 import { GridError, messageOf } from '#runtime/errors.ts';
+import { type AccessEntry, accessListOf, copyOtherAccessList, setAccessList, TAG } from '#runtime/os/access-list.ts';
 import { nullIfMissing } from '#runtime/os/missing-file.ts';
 import { rename } from '#runtime/os/rename.ts';
 
-import type { Readers } from './readers.ts';
+import { limitedTo, type Readers } from './readers.ts';
 
 /**
- * Writes a file atomically, and creates its folder. A file keeps its permissions and group, and a symbolic link is followed.
+ * Writes a file atomically, and creates its folder. A file keeps its permissions, access control list and group, and a symbolic link is followed.
  * A pipe, terminal or other device is written directly.
  *
  * @param option the option that named the file, for the error message
@@ -42,15 +44,24 @@ export async function saveFile(
 async function replace(file: string, content: string | AsyncIterable<Uint8Array>, found: Stats | null, readers: Readers): Promise<void> {
   const part = `${file}.${randomUUID().slice(0, 8)}.part`;
   try {
-    const { mode, uid, gid } = found ?? (await statsOfNew(part));
-    await writeFile(part, content, { mode: 0o600 });
-    const group = found === null && typeof readers === 'number' ? readers : gid;
-    // Only a member can set the group, and only root the owner. Some file systems have neither, nor a mode.
-    await chown(part, -1, group).catch(() => undefined);
-    const hasGroup = (await stat(part)).gid === group && (readers === 'everyone' || readers === group);
-    const others = readers === 'everyone' ? mode & 0o007 : 0;
-    await chmod(part, (mode & 0o700) | (mode & (hasGroup ? 0o070 : others << 3)) | others).catch(() => undefined);
-    await chown(part, uid, -1).catch(() => undefined);
+    const { uid, gid, list } =
+      found === null ? await accessOfNew(part, readers) : { uid: found.uid, gid: found.gid, list: accessListOf(file, found) };
+    await using handle = await open(part, 'wx', 0o600);
+    // Only a member can set the group, and only root the owner. Some file systems have neither.
+    await handle.chown(-1, gid).catch(() => undefined);
+    const group = (await handle.stat()).gid;
+    const others = list.find(({ tag }) => tag === TAG.others)?.permissions ?? 0;
+    const own = list.map((entry) => {
+      if (entry.tag !== TAG.ownGroup) return entry;
+      return { ...entry, id: group, permissions: group === gid ? entry.permissions : entry.permissions & others };
+    });
+    const limited = limitedTo(own, readers);
+    setAccessList(part, limited);
+    // A list of NFS 4 would restore the mode.
+    if (found !== null && (process.platform !== 'linux' || isDeepStrictEqual(limited, list))) copyOtherAccessList(file, part);
+    await handle.chown(uid, -1).catch(() => undefined);
+    await writeFile(handle, content);
+    await handle.close();
     await rename(part, file);
   } catch (error) {
     await rm(part, { force: true }).catch(() => undefined);
@@ -58,8 +69,14 @@ async function replace(file: string, content: string | AsyncIterable<Uint8Array>
   }
 }
 
-/** What the umask and the folder give a new file. */
-async function statsOfNew(file: string): Promise<Stats> {
+/** What the umask and the folder give a new file. It gets a group of the `readers`, if its own is none of them. */
+async function accessOfNew(file: string, readers: Readers): Promise<{ uid: number; gid: number; list: AccessEntry[] }> {
   await writeFile(file, '');
-  return stat(file).finally(() => rm(file));
+  try {
+    const stats = await stat(file);
+    const groups = readers === 'everyone' ? [] : [...readers].flatMap((name) => /^group:(\d+)$/.exec(name)?.[1] ?? []).map(Number);
+    return { uid: stats.uid, gid: groups.includes(stats.gid) ? stats.gid : (groups[0] ?? stats.gid), list: accessListOf(file, stats) };
+  } finally {
+    await rm(file);
+  }
 }

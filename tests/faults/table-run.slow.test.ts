@@ -134,6 +134,29 @@ it('the fingerprint follows the weights of an upstream and the length of truncat
   }
 });
 
+it('answers of an upstream that reveals nothing are reused only under the same registration', async () => {
+  const upstream = await echoUpstream((prompt) => prompt === 'late');
+  const grid = await startTestGrid();
+  const registrations = async () => (await grid.client.callableModel('echo').catch(() => undefined))?.registrations?.join();
+  async function reload(root: string): Promise<void> {
+    const before = await registrations();
+    Object.assign(upstream.card, { root });
+    await waitUntil('the model is registered again', async () => (await registrations()) !== before);
+  }
+  await grid.startAgent('a', { more: ['--upstream', upstream.url] });
+  await waitUntil('the model is offered', async () => Boolean(await registrations()));
+  const { corpgrid } = await userFolder(grid, { 'in.csv': 'id,Text\n1,early\n2,late\n' });
+  const run = async (): Promise<unknown> => JSON.parse((await corpgrid(...COMMAND, '--json')).stdout);
+  const first = run();
+  await waitUntil('one row is answered', async () => (await grid.client.batches(1)).data[0]?.request_counts.completed === 1);
+  await reload('second');
+  upstream.release();
+  expect(await first).toMatchObject({ reused: 0, sent: 3, failed: 0 });
+  expect(await run()).toMatchObject({ reused: 2, sent: 0 });
+  await reload('third');
+  expect(await run()).toMatchObject({ reused: 0, sent: 2, failed: 0 });
+});
+
 it('a model that is changed during a run gives no mixed table', async () => {
   const upstream = await echoUpstream((prompt) => prompt === 'late');
   const grid = await startTestGrid();

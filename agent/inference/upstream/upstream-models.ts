@@ -25,6 +25,10 @@ const Card = z.object({
   /** The context size in vLLM and SGLang. A LoRA adapter has none, and names its base model as `parent`. */
   max_model_len: Tokens,
   parent: z.string().optional().catch(undefined),
+  /** Where vLLM has loaded the model from, and what another grid says of its weights. A change starts a new registration. */
+  root: z.unknown().optional(),
+  fingerprint: z.unknown().optional(),
+  registrations: z.unknown().optional(),
   /** The context size in OpenRouter and in Groq. */
   context_length: Tokens,
   context_window: Tokens,

@@ -1,4 +1,4 @@
-import { copyFileSync, createReadStream, existsSync, realpathSync, statSync } from 'node:fs';
+import { createReadStream, existsSync, realpathSync, statSync } from 'node:fs';
 import path from 'node:path';
 import { Readable } from 'node:stream';
 
@@ -10,12 +10,19 @@ import { escapeGlob } from '#runtime/files/glob.ts';
 import type { TableFormat } from '#sdk/client/batches/output-table.ts';
 import { CUT, DEFAULT_MAX_TOKENS } from '#sdk/client/batches/questions.ts';
 import { ANSWERS_SUFFIX } from '#sdk/client/batches/side-files.ts';
-import { planTable, type StoredAnswers, type TableFlags, type TableHost, type TableRun } from '#sdk/client/batches/table-run.ts';
+import {
+  type Answer,
+  planTable,
+  type StoredAnswers,
+  type TableFlags,
+  type TableHost,
+  type TableRun,
+} from '#sdk/client/batches/table-run.ts';
 import { follow } from '#sdk/client/follow.ts';
 import { counted } from '#sdk/client/pack/amounts.ts';
 import { Packing } from '#sdk/client/pack/packing.ts';
 import { readLines } from '#sdk/client/pack/read-lines.ts';
-import { commonReaders, type Readers, readersOf } from '#sdk/client/readers.ts';
+import { commonReaders, NOBODY, type Readers, readersOf } from '#sdk/client/readers.ts';
 import type { MovedAside } from '#sdk/client/results/earlier-results.ts';
 import { badFlag } from '#sdk/client/run-flags/units.ts';
 import { saveFile } from '#sdk/client/save-file.ts';
@@ -24,7 +31,8 @@ import { interruptible } from '../interruptible.ts';
 import { clientOf, type GridOptions } from '../settings.ts';
 import { excludesOf } from './batch-excludes.ts';
 import { redirectionOf } from './run/destinations.ts';
-import { saveTable, TO_STDOUT } from './write-table.ts';
+import { TO_STDOUT } from './table-file.ts';
+import { saveTable } from './write-table.ts';
 
 /** `batches run --model`: the files and messages around `planTable`. */
 
@@ -57,16 +65,19 @@ function answersFileOf({ table = TO_STDOUT, csv, jsonl, json }: TableOptions): s
   return file;
 }
 
-/** The first line of the file has all but the answers, and each other line has an id and its answer. */
+/** The first line of the file has all but the answers, and each other line has an id, its answer and the answer's registrations. */
 async function readAnswers(file: string | null): Promise<StoredAnswers> {
-  const answers = new Map<string, string>();
+  const answers = new Map<string, Answer>();
   let head: Omit<StoredAnswers, 'answers'> | undefined;
   try {
     for await (const lines of file === null || !existsSync(file)
       ? []
       : readLines({ name: file, bytes: createReadStream(file), warn() {} })) {
       head ??= JSON.parse(lines.shift() ?? '') as typeof head;
-      for (const line of lines) answers.set(...(JSON.parse(line) as [string, string]));
+      for (const line of lines) {
+        const [id, text, registrations] = JSON.parse(line) as [string, string, (string[] | null)?];
+        answers.set(id, { text, registrations: registrations ?? undefined });
+      }
     }
     return { batches: head === undefined ? [] : [...head.batches], answers };
   } catch {
@@ -77,7 +88,8 @@ async function readAnswers(file: string | null): Promise<StoredAnswers> {
 async function saveAnswers(file: string | null, { answers, ...head }: StoredAnswers, readers: Readers): Promise<void> {
   async function* blocks(): AsyncGenerator<Uint8Array> {
     const lines = [JSON.stringify(head)];
-    for (const entry of answers) if (lines.push(JSON.stringify(entry)) === 1_000) yield Buffer.from(`${lines.splice(0).join('\n')}\n`);
+    for (const [id, { text, registrations }] of answers)
+      if (lines.push(JSON.stringify([id, text, registrations])) === 1_000) yield Buffer.from(`${lines.splice(0).join('\n')}\n`);
     if (lines.length > 0) yield Buffer.from(`${lines.join('\n')}\n`);
   }
   if (file !== null) await saveFile(file, blocks(), '--table', readers);
@@ -96,7 +108,7 @@ export async function runOnTable(options: TableOptions): Promise<void> {
     .map((file) => path.relative(folder, file).replaceAll(path.sep, '/'))
     .map((file) => (file.startsWith('../') ? '' : '/') + escapeGlob(file));
   const packing = new Packing(folder, { fromFlags: true, exclude: [...(await excludesOf(folder, options.each ?? [], exclude)), ...own] });
-  let readers: Readers = 'nobody';
+  let readers = NOBODY;
   // The table is as private as its inputs, and the answers as private as the table.
   const answerReaders = (): Readers => commonReaders(readers, readersOf(existsSync(table) ? [table] : [], table + ANSWERS_SUFFIX));
   await interruptible(async (signal) => {
@@ -123,12 +135,16 @@ export async function runOnTable(options: TableOptions): Promise<void> {
       return planned;
     });
     if (!options.wait && run.batches.length > 0) return printResult(options, summaryOf(run), wayBack(run));
-    const saved = await saveTable(table, Readable.from(run.bytes(format)), signal, { readers, contents: run.contents() });
-    if (answersFile !== null && saved.edited !== undefined && existsSync(answersFile))
-      copyFileSync(answersFile, path.join(saved.edited.folder, path.basename(answersFile)));
-    // A trial on the first rows must not drop the answers of the others.
-    const kept = limit === undefined ? run.stored : { ...stored, answers: new Map([...stored.answers, ...run.stored.answers]) };
-    await saveAnswers(answersFile, kept, answerReaders());
+    async function onSaved({ edited }: MovedAside): Promise<void> {
+      // A trial on the first rows must not drop the answers of the others.
+      const kept = limit === undefined ? run.stored : { ...stored, answers: new Map([...stored.answers, ...run.stored.answers]) };
+      if (answersFile !== null && edited !== undefined && existsSync(answersFile)) {
+        const copy = path.join(edited.folder, path.basename(answersFile));
+        await saveFile(copy, createReadStream(answersFile), '--table', readersOf([answersFile], copy));
+      }
+      await saveAnswers(answersFile, kept, answerReaders());
+    }
+    const saved = await saveTable(table, Readable.from(run.bytes(format)), signal, { readers, contents: run.contents(), onSaved });
     report(run, options, saved);
   });
 }

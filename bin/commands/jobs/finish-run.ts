@@ -31,7 +31,10 @@ import { rememberDelivery } from './first-delivery.ts';
 import type { SessionOptions } from './run/run-session.ts';
 import { whileChecking } from './run/with-repairer.ts';
 import { type Following, prefixOf, returnCommand, whileFollowing } from './way-back.ts';
-import { tableLines, TO_STDOUT, writeTable } from './write-table.ts';
+import { TO_STDOUT } from './table-file.ts';
+
+/** Most runs write no table. */
+const tables = () => import('./write-table.ts');
 
 export interface RunDelivery extends SessionOptions, Pick<Following, 'upload' | 'repairer'> {
   /** The command that runs a shard of the job on this machine. */
@@ -178,8 +181,8 @@ async function deliverOne(
     const exports = prefix !== undefined && !isWritten && job.counts.provisional + job.counts.sealed > 0;
     const exported = exports ? await exportTo(client, job.id, prefix, signal, options.prune) : undefined;
     if (exported !== undefined) note(exportLine(exported));
-    const table = options.table === undefined ? undefined : await writeTable(client, job.id, options.table, signal);
-    for (const line of table === undefined ? [] : tableLines(table)) note(line);
+    const table = options.table === undefined ? undefined : await (await tables()).writeTable(client, job.id, options.table, signal);
+    for (const line of table === undefined ? [] : (await tables()).tableLines(table)) note(line);
     if (options.json === true)
       (options.onJson ?? printJson)({ ...job, ...missedField(missed), results: results ?? exported, applied, table });
     if (options.partial !== true || project !== undefined) exitFor(job);

@@ -6,7 +6,7 @@ import { ifPossible } from '#runtime/errors.ts';
 import { readScan, writeScan } from '#runtime/files/scan-cache.ts';
 
 import { type Destinations, prefixOf } from './way-back.ts';
-import { TO_STDOUT } from './write-table.ts';
+import { TO_STDOUT } from './table-file.ts';
 
 /** Remembers on this machine where a job's results go, so that its retry delivers to the same places from any folder. */
 

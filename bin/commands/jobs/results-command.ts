@@ -20,7 +20,8 @@ import { checkWritable } from './run/destinations.ts';
 import { followRepairs, storedRepairer } from './run/with-repairer.ts';
 import { clientOf } from '../settings.ts';
 import { type Destinations, prefixOf } from './way-back.ts';
-import { tableLines, TO_STDOUT, writeTable } from './write-table.ts';
+import { TO_STDOUT } from './table-file.ts';
+import { tableLines, writeTable } from './write-table.ts';
 
 export interface ResultsOptions extends ApplyFlags, Destinations {
   readonly apply?: boolean;

@@ -49,7 +49,8 @@ import { type EnvironmentPlace, withLocalEnvironment } from './run/local-environ
 import { rowAt, writeSettingFiles, writeShardFiles } from './run/local-files.ts';
 import { emptyInputOf } from './run/standard-input.ts';
 import { type GridOptions, parseWhole } from '../settings.ts';
-import { tableLines, TO_STDOUT, writeLocalTable } from './write-table.ts';
+import { TO_STDOUT } from './table-file.ts';
+import { tableLines, writeLocalTable } from './write-table.ts';
 
 export interface LocalRun extends RunDelivery {
   /** The shard as the user typed it. */

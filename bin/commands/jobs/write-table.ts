@@ -1,5 +1,5 @@
 import { createHash } from 'node:crypto';
-import { closeSync, createReadStream, lstatSync, openSync, readSync, realpathSync, rmSync, statSync } from 'node:fs';
+import { createReadStream, lstatSync, realpathSync, rmSync, statSync } from 'node:fs';
 import path from 'node:path';
 
 import { safeForTerminal, writeTo } from '#bin/terminal/log-printer.ts';
@@ -7,6 +7,7 @@ import { movedLines } from '#bin/terminal/job-summary.ts';
 import { TABLE_HEADERS } from '#contract/api/result-table.ts';
 import type { ShardReport } from '#contract/api/shard-reports.ts';
 import type { JobSpec } from '#contract/jobs/job-spec.ts';
+import { ifPossible } from '#runtime/errors.ts';
 import { readScan, writeScan } from '#runtime/files/scan-cache.ts';
 import { sha256Hex } from '#runtime/identity/digest.ts';
 import { throughRestarts } from '#sdk/client/follow.ts';
@@ -14,43 +15,17 @@ import { bytesOf, type GridClient } from '#sdk/client/grid-client.ts';
 import { counted } from '#sdk/client/pack/amounts.ts';
 import type { Readers } from '#sdk/client/readers.ts';
 import type { MovedAside } from '#sdk/client/results/earlier-results.ts';
-import { badFlag } from '#sdk/client/run-flags/units.ts';
 import { saveFile } from '#sdk/client/save-file.ts';
 
+import { checkTableFile, TO_STDOUT } from './table-file.ts';
+
 /** `--table FILE`. */
-
-export const TO_STDOUT = '-';
-
-/** The first line of a table, with any delimiter. */
-const HEADER = /^.*shard(.)(.*\1)?(run\.)*state\1(run\.)*exit_code\1(run\.)*seconds\1(.*\1)?(run\.)*error\r\n/;
 
 export interface WrittenTable extends MovedAside {
   readonly file: string;
   readonly rows: number;
   /** Shards whose result is not in the table, or only in part. */
   readonly unread: number;
-}
-
-function startOf(file: string): string {
-  const descriptor = openSync(file, 'r');
-  const buffer = Buffer.alloc(64 * 1024);
-  try {
-    return buffer.toString('utf8', 0, readSync(descriptor, buffer));
-  } finally {
-    closeSync(descriptor);
-  }
-}
-
-/** A table replaces only an earlier table: a typo must not displace the input file of `--csv`. @throws GridError BAD_REQUEST */
-export function checkTableFile(file: string): void {
-  if (file === TO_STDOUT) return;
-  if (file === '' || /(\.(xlsx?|ods|json|jsonl|tsv|parquet)|\/)$/i.test(file))
-    throw badFlag('--table', 'the table is a CSV file', 'give a name such as table.csv');
-  const found = statSync(file, { throwIfNoEntry: false });
-  if (found?.isDirectory() === true)
-    throw badFlag('--table', `${file} is a folder`, `name a file, such as ${path.join(file, 'table.csv')}`);
-  if (found?.isFile() === true && found.size > 0 && !HEADER.test(startOf(file)))
-    throw badFlag('--table', `${file} exists, and is not a table as CorpGrid writes it`, 'move it away, or name another file');
 }
 
 const recordOf = (file: string): string => sha256Hex(Buffer.from(`table in ${realpathSync(file)}`));
@@ -67,17 +42,33 @@ async function makeRoom(file: string, next?: string, contents?: ReadonlySet<stri
   const [written, ...earlier] = readScan(recordOf(file))?.split('\n') ?? [];
   const isSpare = earlier.every((digest) => contents?.has(digest));
   const version = await versionAt(path.join(dir, base));
-  // Another run or an editor may have written meanwhile.
+  // An editor may have written meanwhile.
   if (statSync(file, { throwIfNoEntry: false })?.ctimeMs !== found.ctimeMs) return makeRoom(file, next, contents);
   if (version === next || (isSpare && version === written)) return {};
   return { edited: { files: 1, folder: path.join(dir, await new AsideFolders(dir, []).move(base, 'replaced', 'table')) } };
 }
 
+/** Runs `work` while no other command replaces a table or results in the file's folder. */
+async function exclusively<T>(file: string, work: () => Promise<T>, signal?: AbortSignal): Promise<T> {
+  if (ifPossible(() => statSync(file))?.isFile() === false) return work();
+  const { Staging } = await import('#sdk/client/results/staging.ts');
+  const staging = new Staging(path.dirname(ifPossible(() => realpathSync(file)) ?? path.resolve(file)));
+  try {
+    // `saveFile` explains a folder that cannot be written.
+    return await ((await staging.folder().catch(() => null)) === null ? work() : staging.exclusively(work, signal));
+  } finally {
+    await staging.remove();
+  }
+}
+
 /** Deletes what `saveTable` has written. Any other file moves aside. */
 export async function removeTable(file: string): Promise<MovedAside> {
-  const moved = lstatSync(file, { throwIfNoEntry: false })?.isFile() === true ? await makeRoom(file) : {};
-  rmSync(file, { force: true });
-  return moved;
+  if (lstatSync(file, { throwIfNoEntry: false }) === undefined) return {};
+  return exclusively(file, async () => {
+    const moved = lstatSync(file, { throwIfNoEntry: false })?.isFile() === true ? await makeRoom(file) : {};
+    rmSync(file, { force: true });
+    return moved;
+  });
 }
 
 interface SaveOptions {
@@ -85,6 +76,8 @@ interface SaveOptions {
   readonly readers?: Readers;
   /** Digests of the parts that the grid cannot supply again. Only a table with all of them replaces this one without a copy. */
   readonly contents?: ReadonlySet<string>;
+  /** Writes the files that belong to the table, before another command can replace it. */
+  readonly onSaved?: (moved: MovedAside) => Promise<void>;
 }
 
 /** Writes a table of any command with `saveFile`. */
@@ -92,7 +85,7 @@ export async function saveTable(
   file: string,
   chunks: AsyncIterable<Uint8Array>,
   signal: AbortSignal,
-  { option = '--table', readers, contents }: SaveOptions = {},
+  { option = '--table', readers, contents, onSaved }: SaveOptions = {},
 ): Promise<MovedAside & { file: string }> {
   if (file === TO_STDOUT) return writeToStdout(chunks, signal).then(() => ({ file }));
   const hash = createHash('sha256');
@@ -105,8 +98,12 @@ export async function saveTable(
     // The new table is complete now, and about to take the place.
     moved = await makeRoom(file, hash.copy().digest('hex'), contents);
   }
-  await saveFile(file, content(), option, readers);
-  if (statSync(file).isFile()) writeScan(recordOf(file), [hash.digest('hex'), ...(contents ?? [])].join('\n'));
+  async function save(): Promise<void> {
+    await saveFile(file, content(), option, readers);
+    if (statSync(file).isFile()) writeScan(recordOf(file), [hash.digest('hex'), ...(contents ?? [])].join('\n'));
+    await onSaved?.(moved);
+  }
+  await exclusively(file, save, signal);
   return { file: path.resolve(file), ...moved };
 }
 

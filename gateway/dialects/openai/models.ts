@@ -14,6 +14,8 @@ export interface ModelObject {
   readonly owned_by: string;
   /** Changes with the model's file, and with the settings that influence its answers. */
   readonly fingerprint: string;
+  /** Only for the model of an upstream. Its weights are known to be the same as long as one of these ids stays. */
+  readonly registrations?: readonly string[];
   /** The tokens of prompt and completion together. Null if the model's server has not reported them. */
   readonly context_length: number | null;
   /** Null if no device has reported it, and no admin has set it. */
@@ -36,6 +38,7 @@ export function modelObject(name: string, { model, createdAt, kind, ...found }: 
     created: Math.floor(createdAt / 1_000),
     owned_by: 'corpgrid',
     fingerprint: fingerprintOf({ model, ...found }),
+    ...(found.registrations && { registrations: found.registrations }),
     context_length: knownContext({ model, ...found }) ?? null,
     kind: kind ?? null,
     input_modalities: kind === 'transcription' ? ['audio'] : listsImages(found) ? ['text', 'image'] : ['text'],

@@ -249,6 +249,7 @@ export const FUNCTIONS = {
     ChangeServiceConfig2W: ['BOOL', 'SC_HANDLE, DWORD, PVOID'],
     RegGetValueW: ['LONG', 'HKEY, LPCWSTR, LPCWSTR, DWORD, DWORD *, PVOID, _Inout_ DWORD *'],
     ConvertStringSecurityDescriptorToSecurityDescriptorW: ['BOOL', 'LPCWSTR, DWORD, _Out_ PSECURITY_DESCRIPTOR *, ULONG *'],
+    GetFileSecurityW: ['BOOL', 'LPCWSTR, SECURITY_INFORMATION, PSECURITY_DESCRIPTOR, DWORD, _Out_ DWORD *'],
     SetFileSecurityW: ['BOOL', 'LPCWSTR, SECURITY_INFORMATION, PSECURITY_DESCRIPTOR'],
     FreeSid: ['PVOID', 'PSID'],
     GetNamedSecurityInfoW: [

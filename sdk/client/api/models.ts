@@ -31,6 +31,8 @@ export interface CallableModel {
   readonly id: string;
   readonly kind: ModelKind | null;
   readonly fingerprint: string;
+  /** Only for the model of an upstream. Its weights are known to be the same as long as one of these ids stays. */
+  readonly registrations?: readonly string[] | undefined;
   readonly context_length: number | null;
 }
 

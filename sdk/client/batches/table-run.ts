@@ -29,6 +29,7 @@ import { type Failure, failureLines, failureOf, linesOfFile, type ResponseLine }
  *
  * A request's `custom_id` is a hash of the model's fingerprint and the request, so equal rows are sent once, and an answer is valid wherever
  * it is found: in what the caller has stored, or in an earlier batch. Those batches are recognized by a digest in their metadata.
+ * An upstream may get other weights unnoticed, so its answers are valid only while one of the registrations of their time lasts.
  */
 
 export interface TableFlags extends TableSource, Omit<QuestionFlags, 'prompt'> {
@@ -41,12 +42,18 @@ export interface TableFlags extends TableSource, Omit<QuestionFlags, 'prompt'> {
   readonly revision?: string | undefined;
 }
 
+export interface Answer {
+  readonly text: string;
+  /** Those that the model had when it answered. */
+  readonly registrations: CallableModel['registrations'];
+}
+
 /** What a caller may keep for the next run. */
 export interface StoredAnswers {
   /** The ended batches whose answers are all among these, so that they need not be read again. */
   readonly batches: readonly string[];
   /** By `custom_id`. */
-  readonly answers: ReadonlyMap<string, string>;
+  readonly answers: ReadonlyMap<string, Answer>;
 }
 
 export interface TableHost {
@@ -63,6 +70,8 @@ const SEARCHED_BATCHES = 100;
 const NO_TEXT = 'there is no text for the prompt';
 
 type Problem = Omit<Failure, 'where'>;
+
+const RESTARTED: Problem = { reason: 'the model’s server was restarted or reloaded during the run, and may have other weights' };
 
 const digestOf = (...parts: unknown[]): string => sha256Of(Buffer.from(JSON.stringify(parts))).slice(0, 32);
 
@@ -115,13 +124,15 @@ export class TableRun {
   readonly #rows: (readonly string[] | string)[];
   /** The first row and the question of each id. */
   readonly #requests = new Map<string, readonly [row: number, question: Question]>();
-  readonly #answers = new Map<string, string>();
+  readonly #answers = new Map<string, Answer>();
   readonly #problems = new Map<string, Problem>();
   readonly #collected = new Set<string>();
+  #registrations: CallableModel['registrations'];
 
   constructor(host: TableHost, plan: Plan) {
     this.#host = host;
     this.#plan = plan;
+    this.#registrations = plan.model.registrations;
     this.#rows = plan.table.rows.map(({ problem, isBlank }, row) => {
       if (isBlank === true) return [];
       const fill = plan.fillerOf(row);
@@ -144,8 +155,8 @@ export class TableRun {
   /** Collects earlier answers, joins the running batches that have missing ones, and submits the rest. */
   async start(stored: StoredAnswers = { batches: [], answers: new Map() }): Promise<void> {
     const missing = new Set(this.#requests.keys());
-    for (const [id, answer] of stored.answers) if (missing.delete(id)) this.#answers.set(id, answer);
-    const { api, follow, onProgress } = this.#host;
+    for (const [id, answer] of stored.answers) if (this.#isCurrent(answer) && missing.delete(id)) this.#answers.set(id, answer);
+    const { api, follow } = this.#host;
     const isAllKept = this.#answers.size === stored.answers.size;
     const running: Batch[] = [];
     for (const found of await this.#retry(() => this.#listBatches())) {
@@ -165,17 +176,33 @@ export class TableRun {
     for (const id of this.#answers.keys()) missing.delete(id);
     this.counts.reused = this.#answers.size;
     for (const [batch, ids] of inputs) this.#join(batch, ids, missing);
-    for (const lines of this.#parts(missing)) {
-      onProgress(`sending ${counted(missing.size, 'request')}`);
+    await this.#send(missing);
+  }
+
+  async #send(ids: ReadonlySet<string>): Promise<void> {
+    for (const lines of this.#parts(ids)) {
+      this.#host.onProgress(`sending ${counted(ids.size, 'request')}`);
       this.batches = [...this.batches, await this.#submit(lines)];
       this.counts.sent += lines.length;
     }
   }
 
-  /** Waits for the batches, and collects their answers and failures. */
+  /** Waits for the batches, and collects their answers and failures. Answers from before an upstream's restart are requested once more. */
   async finish(): Promise<void> {
-    const { api, follow, onProgress } = this.#host;
     if (this.batches.length === 0) return;
+    await this.#wait();
+    const outdated = new Set([...this.#requests.keys()].filter((id) => !this.#answers.has(id) && this.#problems.get(id) === RESTARTED));
+    if (outdated.size === 0 || this.batches.some(({ status }) => status !== 'completed')) return;
+    await this.#send(outdated);
+    await this.#wait();
+  }
+
+  #isCurrent({ registrations }: Answer): boolean {
+    return this.#registrations?.some((id) => registrations?.includes(id)) ?? true;
+  }
+
+  async #wait(): Promise<void> {
+    const { api, follow, onProgress } = this.#host;
     const describe = progressMeter();
     const poll = async (): Promise<boolean> => {
       this.batches = await Promise.all(this.batches.map(async (batch) => (hasEnded(batch) ? batch : api.batch(batch.id))));
@@ -183,6 +210,14 @@ export class TableRun {
       return this.batches.every(hasEnded);
     };
     await follow(poll, (isOver) => isOver);
+    const now = this.#registrations && (await this.#retry(() => api.callableModel(this.#plan.model.id)).catch(() => undefined));
+    if (now?.registrations?.length && now.fingerprint === this.#plan.model.fingerprint) this.#registrations = now.registrations;
+    for (const [id, answer] of this.#answers) {
+      if (this.#isCurrent(answer)) continue;
+      this.#answers.delete(id);
+      this.#problems.set(id, RESTARTED);
+      this.counts.reused = Math.min(this.counts.reused, this.#answers.size);
+    }
     for (const batch of this.batches) {
       await this.#retry(() => this.#collect(batch));
       await this.#retry(async () => {
@@ -229,8 +264,9 @@ export class TableRun {
   /** The table with a column for each answer, and `error`. */
   bytes(format: TableFormat): Generator<Uint8Array> {
     const { table, questions } = this.#plan;
-    const scores = questions.endpoint === BATCH_ENDPOINTS.rerank && asRelevances(Array.from(this.#answers.values(), Number));
-    const answers = scores ? new Map(Array.from(this.#answers.keys(), (id, at) => [id, String(scores[at])])) : this.#answers;
+    const scores =
+      questions.endpoint === BATCH_ENDPOINTS.rerank && asRelevances(Array.from(this.#answers.values(), ({ text }) => Number(text)));
+    const answers = new Map(Array.from(this.#answers, ([id, { text }], at) => [id, scores ? String(scores[at]) : text]));
     return tableBytes(table, format, this.#addedNames(), (row) => {
       const ids = this.#rows[row];
       const cells = questions.all.flatMap((question, at) => {
@@ -248,7 +284,7 @@ export class TableRun {
     const digests = new Set<string>();
     for (const [row, ids] of this.#rows.entries()) {
       for (const [at, id] of typeof ids === 'string' ? [] : ids.entries()) {
-        const answer = this.#answers.get(id);
+        const answer = this.#answers.get(id)?.text;
         if (answer !== undefined) digests.add(digestOf(table.csv?.head, table.rows[row]?.text, questions.all[at]?.columns, answer));
       }
     }
@@ -295,7 +331,11 @@ export class TableRun {
       if (typeof answer !== 'string') this.#problems.set(id, answer);
       else if (question.cells(answer) === undefined)
         this.#problems.set(id, { reason: 'the answer is not a JSON object with only the fields of the schema' });
-      else this.#answers.set(id, answer);
+      else {
+        const given = { text: answer, registrations: response?.model_registrations };
+        if (this.#isCurrent(given)) this.#answers.set(id, given);
+        else this.#problems.set(id, RESTARTED);
+      }
     }
     if (!hasOthers && hasEnded(batch)) this.#collected.add(batch.id);
   }

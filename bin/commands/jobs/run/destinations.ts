@@ -3,7 +3,7 @@ import path from 'node:path';
 
 import type { RunDelivery } from '#bin/commands/jobs/finish-run.ts';
 import { type Destinations, prefixOf } from '#bin/commands/jobs/way-back.ts';
-import { checkTableFile, TO_STDOUT } from '#bin/commands/jobs/write-table.ts';
+import { checkTableFile, TO_STDOUT } from '#bin/commands/jobs/table-file.ts';
 import { DEFAULT_OUT } from '#contract/jobs/results-layout.ts';
 import { ifPossible } from '#runtime/errors.ts';
 import { badFlag } from '#sdk/client/run-flags/units.ts';

@@ -5,6 +5,7 @@ import path from 'node:path';
 
 import { describe, expect, it } from 'vitest';
 
+import { type AccessEntry, accessListOf, setAccessList, TAG } from '#runtime/os/access-list.ts';
 import { readersOf } from '#sdk/client/readers.ts';
 import { saveFile } from '#sdk/client/save-file.ts';
 import { temporaryFolder } from '#tests/support/temporary-folder.ts';
@@ -45,11 +46,11 @@ describe.runIf(process.platform !== 'win32')('a saved file is as private as its 
     await writeFile(file, '');
     await chmod(file, 0o640);
     const { gid } = await lstat(file);
-    await saveFile(file, 'new', '--table', gid + 1);
+    await saveFile(file, 'new', '--table', new Set([`group:${gid + 1}`]));
     expect(await lstat(file)).toMatchObject({ gid, mode: constants.S_IFREG | 0o600 });
 
     // Only root may choose any group.
-    await saveFile(`${file}2`, 'new', '--table', gid + 1);
+    await saveFile(`${file}2`, 'new', '--table', new Set([`group:${gid + 1}`]));
     const mayChange = await chown(file, -1, gid + 1).then(
       () => true,
       () => false,
@@ -84,5 +85,45 @@ describe.runIf(process.platform !== 'win32')('an existing path keeps its type', 
     } finally {
       await reader.close();
     }
+  });
+});
+
+describe.runIf(process.platform === 'linux')('access control lists', () => {
+  /** The permissions of two users, the file's group and all others. */
+  async function fileWith(folder: string, name: string, [first, second, group, others]: number[]): Promise<string> {
+    const file = path.join(folder, name);
+    await writeFile(file, 'old');
+    const rows = [
+      [TAG.owner, 6],
+      [TAG.user, first, 4001],
+      [TAG.user, second, 4002],
+      [TAG.ownGroup, group],
+      [TAG.mask, 6],
+      [TAG.others, others],
+    ];
+    setAccessList(
+      file,
+      rows.map(([tag, permissions, id = 0]): AccessEntry => ({ tag, permissions, id })),
+    );
+    return file;
+  }
+  const permissionsOf = async (file: string) => accessListOf(file, await lstat(file)).map(({ permissions }) => permissions);
+
+  it.each([
+    ['keeps its readers, and gives its group nothing', [4, 4, 4, 4], [4, 6, 0, 0], [6, 4, 6, 0, 6, 0]],
+    ['keeps refusing a user', [4, 4, 4, 4], [0, 4, 4, 4], [6, 0, 4, 4, 6, 4]],
+    ['keeps only the readers of its source', [4, 0, 0, 0], [4, 4, 4, 4], [6, 4, 0, 0, 6, 0]],
+  ])('a replaced file %s', async (_, ofSource, ofFile, expected) => {
+    const folder = await temporaryFolder('save');
+    const [source, file] = [await fileWith(folder, 'source', ofSource), await fileWith(folder, 'file', ofFile)];
+    await saveFile(file, 'new', '--table', readersOf([source], file));
+    expect([await readFile(file, 'utf8'), await permissionsOf(file)]).toEqual(['new', expected]);
+  });
+
+  it.each([[[4, 4, 0, 0]], [[0, 4, 4, 4]]])('a new file is not readable by those whom its source refuses (%j)', async (ofSource) => {
+    const folder = await temporaryFolder('save');
+    const file = path.join(folder, 'file');
+    await saveFile(file, 'new', '--table', readersOf([await fileWith(folder, 'source', ofSource)], file));
+    expect(await permissionsOf(file)).toEqual([6, 0, 0]);
   });
 });

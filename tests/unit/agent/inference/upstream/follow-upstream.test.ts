@@ -113,5 +113,26 @@ it('notices that Ollama has another model under the same name', async () => {
   Object.assign(replies, version(2));
   timers.pop()?.();
   await vi.waitUntil(() => timers.length > 0, 30_000);
-  expect(offers.reports).toMatchObject([{ weights: 'digest 2' }]);
+  expect(offers.reports).toMatchObject([{ weights: 'digest 2', registration: 'digest 2' }]);
+});
+
+it('starts a new registration whenever the server may have loaded other weights', async () => {
+  const listing = (card: object): Reply => json({ data: [{ id: 'a', owned_by: 'llamacpp', status: {}, ...card }] });
+  const [unloaded, loaded] = [listing({}), listing({ meta: { n_ctx: 64, n_params: 1, size: 1 } })];
+  const replies = { '/v1/models': unloaded };
+  const { url } = await scriptedHttp(replies);
+  const timers: (() => void)[] = [];
+  const host = { scheduler: { after: (_ms: number, run: () => void) => timers.push(run) } } as unknown as Host;
+  const offers = new UpstreamOffers();
+  await followUpstream(`${url}/v1`, { log: logRecord() }, host, offers);
+  const hangUp: Reply = (response) => void response.destroy();
+  const changes = [];
+  for (const reply of [unloaded, loaded, loaded, unloaded, loaded, hangUp, loaded, json({}, 503), loaded]) {
+    const before = offers.reports?.[0]?.registration;
+    replies['/v1/models'] = reply;
+    timers.pop()?.();
+    await vi.waitUntil(() => timers.length > 0, 30_000);
+    changes.push(offers.reports?.[0]?.registration !== before);
+  }
+  expect(changes).toEqual([false, false, false, true, false, true, false, true, false]);
 });

@@ -381,7 +381,7 @@ describe('a repeated run', () => {
     });
     const { text, stored } = await grid.run(table('a', 'b'));
     expect(text).toBe('n,text,answer,error\n0,a,one,\n1,b,,the model or its settings were changed during the run\n');
-    expect([...stored.answers.values()]).toEqual(['one']);
+    expect([...stored.answers.values()]).toEqual([{ text: 'one' }]);
     Object.assign(grid, { fingerprint: 'one', reply: () => said('one') });
     expect((await grid.run(table('a', 'b'))).text).toBe('n,text,answer,error\n0,a,one,\n1,b,one,\n');
   });
