@@ -36,5 +36,15 @@ export function explainIssues(error: z.ZodError): { path: string; message: strin
 
 function wordsFor(issue: Issue): string {
   if (issue.code === 'invalid_type' && issue.message.endsWith('received undefined')) return 'is missing';
+  // Any other message is the schema's own.
+  if (!/^Too (big|small): /.test(issue.message)) return issue.message;
+  if (issue.code === 'too_big') return boundWords(issue, issue.inclusive === false ? 'less than' : 'at most', issue.maximum);
+  if (issue.code === 'too_small') return boundWords(issue, issue.inclusive === false ? 'more than' : 'at least', issue.minimum);
   return issue.message;
+}
+
+function boundWords({ origin, exact }: { origin: string; exact?: boolean }, relation: string, bound: number | bigint): string {
+  const amount = `${exact === true ? 'exactly' : relation} ${bound}`;
+  const unit = { string: 'character', array: 'item' }[origin];
+  return unit === undefined ? `must be ${amount}` : `must have ${amount} ${unit}${bound === 1 ? '' : 's'}`;
 }

@@ -23,6 +23,4 @@ export interface EnvironmentMethods {
   deleteEnvironment(id: string, build: string): Promise<void>;
   /** Deletes the environments that no job has asked for since `before`, except `kept`, and returns their number. A dry run only counts. */
   pruneEnvironments(before: number, dryRun: boolean, scope?: TenantScope, kept?: readonly string[]): Promise<number>;
-  /** Allows or forbids a device to build environments. */
-  setBuilder(device: string, isBuilder: boolean): Promise<void>;
 }

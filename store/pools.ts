@@ -22,6 +22,7 @@ export const FIRST_STAMP = '';
 export interface SettingsChange {
   readonly name?: string | undefined;
   readonly trusted?: boolean | undefined;
+  readonly builder?: boolean | undefined;
   /** Replaces the pools. */
   readonly pools?: readonly string[] | undefined;
   readonly join?: string;

@@ -254,7 +254,8 @@ export interface Store
   firstUpstreamModels(): Promise<ReadonlyMap<string, string>>;
   /** Forgets the other upstream models of this name, so that this one has had it first. */
   forgetNamesakes(model: Pick<ModelRow, 'name' | 'sha256'>): Promise<void>;
-  setKeyLimits(key: string, limits: KeyLimits): Promise<void>;
+  /** Omitted limits stay unchanged. */
+  setKeyLimits(key: string, limits: Partial<KeyLimits>): Promise<void>;
   /** A key without stored limits has none. */
   keyLimits(key: string): Promise<KeyLimits>;
   saveFile(file: FileRow): Promise<void>;

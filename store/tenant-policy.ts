@@ -21,7 +21,8 @@ export type HandOverCounts = Readonly<Record<'jobs' | 'batches' | 'files', numbe
 
 /** Tenant policies. A tenant without a stored policy has the default. */
 export interface TenantMethods extends StorageMethods, JobLimitMethods {
-  setTenantPolicy(tenant: string, policy: TenantPolicy, at: number): Promise<void>;
+  /** Of a stored policy it replaces only the `changed` fields, by default all, so that simultaneous changes of other fields stay. */
+  setTenantPolicy(tenant: string, policy: TenantPolicy, at: number, changed?: readonly string[]): Promise<void>;
   /** The policies of all known tenants, by name. */
   tenantPolicies(): Promise<ReadonlyMap<string, TenantPolicy>>;
   /**

@@ -69,5 +69,6 @@ export interface UsageTotalsMethods {
   /** Deletes the work of devices on the days that start before this time. */
   pruneDeviceWork(before: number): Promise<void>;
   prices(): Promise<Prices | null>;
-  setPrices(prices: Prices | null): Promise<void>;
+  /** Of stored prices it replaces only the `changed` fields, by default all. */
+  setPrices(prices: Prices | null, changed?: readonly string[]): Promise<void>;
 }

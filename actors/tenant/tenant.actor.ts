@@ -5,6 +5,7 @@ import { Refusal } from '#runtime/actor/errors.ts';
 import { refuseWhileUnavailable } from '#runtime/database/connection-errors.ts';
 import { GridError } from '#runtime/errors.ts';
 import { sha256 } from '#runtime/identity/digest.ts';
+import { principalOf as principalOfToken } from '#store/principal.ts';
 import type { ApiKeyRow } from '#store/rows.ts';
 
 import { type AttemptClaims, principalOfAttempt, readAttemptKey } from './attempt-key.ts';
@@ -153,7 +154,7 @@ export const tenantActor = defineActor({
         const issuer = await refuseWhileUnavailable(() => store.findApiKey(about.issuedBy ?? ''));
         if (issuer !== null && issuer.revokedAt !== null)
           throw new GridError('UNAUTHENTICATED', 'the key was revoked', { fix: NEW_KEY_FIX });
-        return { id: tokenIdOf(hash), token, expiresAt };
+        return { id: tokenIdOf(hash), token, expiresAt, principal: principalOfToken(hash, about.owner, about.temporary) };
       },
       async listTokens() {
         const tokens = await refuseWhileUnavailable(() => store.listEnrolmentTokens(context.clock.wall()));

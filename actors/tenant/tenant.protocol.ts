@@ -55,7 +55,7 @@ export const TenantProtocol = protocol('tenant', {
       pools?: string[] | undefined;
       issuedBy?: string;
     },
-    { id: string; token: string; expiresAt: number }
+    { id: string; token: string; principal: string; expiresAt: number }
   >(),
   /** The tokens that can still enrol machines. */
   listTokens: ask<void, readonly TokenSummary[]>(),

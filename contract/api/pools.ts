@@ -48,6 +48,8 @@ export const DeviceChange = z.strictObject({
   trusted: z.boolean().optional(),
   /** Replaces its pools. */
   pools: PoolNames.optional(),
+  /** A builder installs the packages and images that the jobs of all tenants ask for. */
+  builder: z.boolean().optional(),
 });
 export type DeviceChange = z.infer<typeof DeviceChange>;
 

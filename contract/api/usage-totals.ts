@@ -48,6 +48,18 @@ export const Prices = z.strictObject({
 });
 export type Prices = z.output<typeof Prices>;
 
+/** Omitted fields stay unchanged. */
+export const PricesChange = z
+  .strictObject({
+    currency: Prices.shape.currency,
+    coreHour: Price.unwrap(),
+    gpuHour: Price.unwrap(),
+    millionPromptTokens: Price.unwrap(),
+    millionCompletionTokens: Price.unwrap(),
+  })
+  .partial();
+export type PricesChange = z.output<typeof PricesChange>;
+
 export const UsageFigures = z.strictObject({
   /** Results of shards. A shard that two devices computed counts twice. */
   shards: z.number(),

@@ -73,11 +73,17 @@ const CliSecret = Code.extend({ secret: HexSecret });
 const ByResource = z.object({ name: ResourceName });
 const ResourceCount = z.strictObject({ count: z.number().int().min(0).max(MAX_RESOURCE_COUNT) });
 const ByTenant = z.object({ name: TenantName });
-const Limit = z.number().int().min(1).nullable().default(null);
+const Limit = z.number().int().min(1).nullable();
+const PerMinute = z.number().int().min(1).max(0x7fff_ffff).nullable();
 const Limits = z.strictObject({
-  requestsPerMinute: Limit.refine((value) => value === null || value <= 0x7fff_ffff, 'too large'),
-  tokensPerMinute: Limit.refine((value) => value === null || value <= 0x7fff_ffff, 'too large'),
-  monthlyTokens: Limit,
+  requestsPerMinute: PerMinute.default(null),
+  tokensPerMinute: PerMinute.default(null),
+  monthlyTokens: Limit.default(null),
+});
+const LimitsChange = JobLimitsChange.extend({
+  requestsPerMinute: PerMinute.exactOptional(),
+  tokensPerMinute: PerMinute.exactOptional(),
+  monthlyTokens: Limit.exactOptional(),
 });
 
 /** `audit` has the category of the audit log's entry and its phrase, whose verb is given as `infinitive/past`. */
@@ -96,6 +102,7 @@ export const ACCESS_ROUTES = {
     body: NewKey,
     status: 201,
     response: json<KeySummary & { key: string }>(),
+    takesIdempotencyKey: true,
     audit: ['access', 'create/created the key {key}'],
   },
   'GET /api/keys': { id: 'listKeys', summary: 'List API keys', roles: ADMINS, response: json<KeySummary[]>() },
@@ -127,6 +134,15 @@ export const ACCESS_ROUTES = {
     roles: ADMINS,
     params: ById,
     body: Limits,
+    response: json<KeyLimits>(),
+    audit: ['access', 'set/set the limits of the key {key}'],
+  },
+  'PATCH /api/keys/:id/limits': {
+    id: 'changeKeyLimits',
+    summary: 'Change the named rate limits and job limits of a key',
+    roles: ADMINS,
+    params: ById,
+    body: LimitsChange,
     response: json<KeyLimits>(),
     audit: ['access', 'set/set the limits of the key {key}'],
   },

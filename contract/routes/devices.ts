@@ -44,7 +44,7 @@ export const DEVICE_ROUTES = {
   'GET /api/devices/:id': { id: 'getDevice', summary: 'Get a device', roles: VIEWERS, params: ByDevice, response: DeviceSummary },
   'PUT /api/devices/:id': {
     id: 'changeDevice',
-    summary: 'Rename a device, grant or withdraw its trust, or replace its pools',
+    summary: 'Change the name, trust or pools of a device, or its role as a builder',
     roles: ADMINS,
     params: ByDevice,
     body: DeviceChange,

@@ -29,6 +29,8 @@ const ByHash = z.object({ sha512: Sha512 });
 
 export interface CreatedToken extends GridPins {
   readonly token: string;
+  /** The principal of the devices that enrol with this token. */
+  readonly principal: string;
   readonly gridKey: string;
   readonly expiresAt: number;
   /** The token expires earlier than requested, with the `login --sso` that created it. */
@@ -44,6 +46,7 @@ export const ENROLMENT_ROUTES = {
     body: NewToken,
     status: 201,
     response: json<CreatedToken>(),
+    takesIdempotencyKey: true,
     audit: ['access', 'create/created the enrolment token {created}'],
   },
   'GET /api/tokens': { id: 'listTokens', summary: 'List the valid enrolment tokens', roles: ADMINS, response: json<TokenSummary[]>() },

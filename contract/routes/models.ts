@@ -59,6 +59,7 @@ export const MODEL_MANAGEMENT_ROUTES = {
     body: PullModel,
     status: 202,
     response: json<PullReport>(),
+    takesIdempotencyKey: true,
     audit: ['models', 'pull/pulled the model {created}'],
   },
   'POST /api/models/preview': {

@@ -28,6 +28,7 @@ export const NOTICE_ROUTES = {
     roles: SUBMITTERS,
     query: OfTenant,
     response: json<{ tenant: string; secret: string }>(),
+    takesIdempotencyKey: true,
     audit: ['access', 'replace/replaced the secret that signs webhooks'],
   },
 } satisfies Routes;

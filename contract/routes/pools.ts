@@ -22,6 +22,7 @@ export const POOL_ROUTES = {
     body: NewPool,
     status: 201,
     response: PoolSummary,
+    takesIdempotencyKey: true,
     audit: ['devices', 'create/created the pool {target}'],
   },
   'PUT /api/pools/:name': {

@@ -71,6 +71,8 @@ export interface Route extends Action {
   readonly acceptsToken?: true;
   /** The route trusts the cached API key. Other routes that write read the key from the database again. */
   readonly usesCachedKey?: true;
+  /** A request that repeats the `Idempotency-Key` of an earlier one gets its response (gateway/http/repeated-requests.ts). */
+  readonly takesIdempotencyKey?: true;
   /** A coordinator on standby serves it too, so that an operator can find the cause. */
   readonly onStandby?: true;
 }
@@ -78,7 +80,7 @@ export interface Route extends Action {
 /** Declarations by method and path. A route that is no GET must say whether it is audited. */
 export interface Routes {
   readonly [name: `GET /${string}`]: Route & { readonly audit?: never };
-  readonly [name: `${'POST' | 'PUT' | 'DELETE' | 'OPTIONS'} /${string}`]: Route & Required<Pick<Action, 'audit'>>;
+  readonly [name: `${'POST' | 'PUT' | 'PATCH' | 'DELETE' | 'OPTIONS'} /${string}`]: Route & Required<Pick<Action, 'audit'>>;
 }
 
 /** `type` exists only for the type checker. */

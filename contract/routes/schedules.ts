@@ -1,9 +1,10 @@
 import { z } from 'zod';
 
 import { DeploymentName } from '../api/deployments.ts';
-import { NewSchedule, ScheduleChange, type ScheduleDetail, type ScheduleSummary } from '../schedules/schedules.ts';
+import { Sha256 } from '../primitives.ts';
+import { NewSchedule, ScheduleChange, type ScheduleDetail, type ScheduledJob, type ScheduleSummary } from '../schedules/schedules.ts';
 import { OfTenant } from './parameters.ts';
-import { json, type Routes, SUBMITTERS, VIEWERS } from './route.ts';
+import { BINARY, json, type Routes, SUBMITTERS, VIEWERS } from './route.ts';
 
 const ByName = z.object({ name: DeploymentName });
 
@@ -43,6 +44,24 @@ export const SCHEDULE_ROUTES = {
     query: OfTenant,
     response: json<ScheduleDetail>(),
   },
+  'GET /api/schedules/:name/job': {
+    id: 'getScheduledJob',
+    summary: 'Get the first job of a schedule with its files, to replace it',
+    roles: SUBMITTERS,
+    clients: 'same level',
+    params: ByName,
+    query: OfTenant,
+    response: json<ScheduledJob>(),
+  },
+  'GET /api/schedules/:name/input': {
+    id: 'getScheduledInput',
+    summary: 'Download an uploaded object of the first job of a schedule',
+    roles: SUBMITTERS,
+    clients: 'same level',
+    params: ByName,
+    query: OfTenant.extend({ sha256: Sha256 }),
+    response: [BINARY],
+  },
   'POST /api/schedules/:name/run': {
     id: 'runSchedule',
     summary: 'Start a run now; `lastRun` has its jobs',
@@ -50,6 +69,7 @@ export const SCHEDULE_ROUTES = {
     params: ByName,
     query: OfTenant,
     response: json<ScheduleSummary>(),
+    takesIdempotencyKey: true,
     audit: ['jobs', 'run/ran the schedule {target}'],
   },
   'POST /api/schedules/:name/pause': {

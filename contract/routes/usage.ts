@@ -1,7 +1,7 @@
 import { z } from 'zod';
 
 import { CurrentUsage } from '../api/current-usage.ts';
-import { DeviceHistoryQuery, DeviceHistoryRow, Prices, UsageTotals, UsageTotalsQuery } from '../api/usage-totals.ts';
+import { DeviceHistoryQuery, DeviceHistoryRow, Prices, PricesChange, UsageTotals, UsageTotalsQuery } from '../api/usage-totals.ts';
 import { OfTenant } from './parameters.ts';
 import { ADMINS, AUDITORS, json, type Routes } from './route.ts';
 
@@ -42,6 +42,14 @@ export const USAGE_ROUTES = {
     roles: ADMINS,
     body: Prices,
     response: json<{ prices: Prices }>(),
+    audit: ['settings', 'set/set the prices'],
+  },
+  'PATCH /api/usage/prices': {
+    id: 'changePrices',
+    summary: 'Change the named prices; if all are 0, they are removed',
+    roles: ADMINS,
+    body: PricesChange,
+    response: json<{ prices: Prices | null }>(),
     audit: ['settings', 'set/set the prices'],
   },
   'DELETE /api/usage/prices': {

@@ -2,6 +2,7 @@ import { z } from 'zod';
 
 import type { JobStatus } from '../api/job-status.ts';
 import type { NoticeTarget } from '../api/notices.ts';
+import type { JobFiles } from '../api/retry.ts';
 import { MAX_JOBS } from '../jobs/job-file.ts';
 import { Submission } from '../jobs/job-spec.ts';
 
@@ -81,6 +82,9 @@ export interface ScheduleDetail extends ScheduleSummary {
   /** The schedule's latest 20 runs, newest first, with the warnings of their jobs. */
   readonly runs: readonly (ScheduleRun & { readonly warnings: readonly string[] })[];
 }
+
+/** A job of a schedule, as it was submitted. */
+export interface ScheduledJob extends JobFiles, Pick<Submission, 'id' | 'spec'> {}
 
 /** A time as the schedule's own clock shows it. */
 export function dueText(at: number, timeZone: string): string {

@@ -8,6 +8,7 @@ import { NO_KEY, type ParamsIn, type ResponseOf, type Route, type Sendable } fro
 import { type DeclaredRoutes, ROUTES } from '../access/actions.ts';
 import { denial } from '../access/permissions.ts';
 import type { GatewayArgs } from '../context.ts';
+import { handlingOnce } from './repeated-requests.ts';
 import { callerOf, parse, tenantScope } from './requests.ts';
 
 type RouteName = keyof DeclaredRoutes;
@@ -38,6 +39,7 @@ export type Serve = <Name extends RouteName>(
 ) => void;
 
 export function createRouter(app: FastifyInstance, args: Pick<GatewayArgs, 'tenants' | 'knownKeys' | 'host' | 'jobOwners'>): Serve {
+  const once = handlingOnce(args.host.clock);
   return (name, handle, options) => {
     const route = ROUTES.get(name) as Route;
     const [method = '', url = ''] = name.split(' ');
@@ -53,7 +55,9 @@ export function createRouter(app: FastifyInstance, args: Pick<GatewayArgs, 'tena
       const body = route.body && !route.unparsed ? parse(route.body, request.body ?? {}, route.bodyError) : request.body;
       if (by !== undefined && jobUse !== undefined) await args.jobOwners.require(by, (params as { id: string }).id, jobUse);
       if (route.status !== undefined) void reply.code(route.status);
-      const result = (handle as (checked: unknown) => unknown)({ by, scope: by && tenantScope(by), params, query, body, request, reply });
+      const run = (): unknown =>
+        (handle as (checked: unknown) => unknown)({ by, scope: by && tenantScope(by), params, query, body, request, reply });
+      const result = route.takesIdempotencyKey && by !== undefined ? once(request, by.keyId, run) : run();
       return by?.models !== undefined && /^\/api\/(jobs|models)/.test(url) ? hideModels(await result, by.models, '') : result;
     }
 

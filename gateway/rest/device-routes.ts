@@ -8,7 +8,7 @@ import { requireObjects } from '#actors/services/ownership/claim-objects.ts';
 import type { GatewayArgs } from '../context.ts';
 import type { Serve } from '../http/router.ts';
 
-export function deviceRoutes(serve: Serve, { deviceService, pools, services, host, randomId, models }: GatewayArgs): void {
+export function deviceRoutes(serve: Serve, { deviceService, pools, services, host, randomId, models, placement }: GatewayArgs): void {
   serve('GET /api/devices', async ({ scope }) => {
     const [listed, system] = await Promise.all([deviceService.list(), defaultSystem(services)]);
     const devices = await deviceService.withFaults(listed, scope);
@@ -22,6 +22,7 @@ export function deviceRoutes(serve: Serve, { deviceService, pools, services, hos
 
   serve('PUT /api/devices/:id', async ({ params: { id }, body }) => {
     await pools.changeDevice(id, body);
+    if (body.builder !== undefined) placement.policiesChanged();
     return deviceService.find(id);
   });
 

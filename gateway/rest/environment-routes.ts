@@ -1,13 +1,12 @@
 import { createEnvironmentService } from '#actors/services/environments/environment-service.ts';
 import type { Builder } from '#contract/api/environments.ts';
-import { GridError } from '#runtime/errors.ts';
 
 import type { GatewayArgs } from '../context.ts';
 import type { Serve } from '../http/router.ts';
 
 /** The cache of environments, and the devices that build them. */
 export function environmentRoutes(serve: Serve, args: GatewayArgs): void {
-  const { services, jobs, deviceService, placement, host, randomId, jobOwners } = args;
+  const { services, jobs, pools, placement, host, randomId, jobOwners } = args;
   const { store } = services;
   const environments = createEnvironmentService(services, jobs, host.clock);
 
@@ -16,13 +15,8 @@ export function environmentRoutes(serve: Serve, args: GatewayArgs): void {
     return devices.map(({ id, name, state, capabilities }) => ({ id, name, state, arch: capabilities?.arch ?? null }));
   }
 
-  async function setBuilder(id: string, isBuilder: boolean): Promise<Builder[]> {
-    const { state, os } = await deviceService.find(id);
-    if (isBuilder && (state === 'revoked' || (os ?? 'linux') !== 'linux')) {
-      const problem = state === 'revoked' ? 'is revoked' : `runs ${os}`;
-      throw new GridError('CONFLICT', `${id} ${problem}, so it cannot build environments`, { fix: 'choose an enrolled Linux device' });
-    }
-    await store.setBuilder(id, isBuilder);
+  async function setBuilder(id: string, builder: boolean): Promise<Builder[]> {
+    await pools.changeDevice(id, { builder });
     placement.policiesChanged();
     return builders();
   }

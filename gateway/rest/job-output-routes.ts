@@ -21,10 +21,12 @@ import { batchHead, cutIntoBatches, MAX_BATCH_BYTES } from '#runtime/chunks/obje
 import { DamagedObject, MAX_BUFFERED_BYTES } from '#runtime/objects/verified-reads.ts';
 import { jsonArray } from '#runtime/json-array.ts';
 import { parseRange } from '#runtime/objects/byte-range.ts';
+import type { Store } from '#store/store.ts';
 
 import type { GatewayArgs } from '../context.ts';
 import { untilClosed, whenClosed } from '../http/requests.ts';
 import type { Serve } from '../http/router.ts';
+import { firstStepOf } from './schedule-routes.ts';
 
 const MAX_PARALLEL_READS = 16;
 const MAX_CACHED_SESSIONS = 64;
@@ -39,6 +41,28 @@ type Sent = Awaited<ReturnType<GatewayArgs['jobs']['output']>>;
 type Scope = Parameters<GatewayArgs['jobs']['output']>[2];
 
 const blockStream = (source: Readable | Uint8Array[]): Readable => Readable.from(toBlocks(source), { objectMode: false });
+
+/** The uploads of a job or a schedule, from which a client packs it again. */
+function inputRoutes(serve: Serve, store: Store, send: (reply: FastifyReply, sent: Sent) => Promise<FastifyReply>): void {
+  function sendInput(
+    reply: FastifyReply,
+    owner: string,
+    admitted: ReturnType<typeof admittedObjectsOf>,
+    sha256: string,
+  ): Promise<FastifyReply> {
+    const input = admitted.find(({ path, ref }) => ref.sha256 === sha256 && /^(bundles|shards\.table|fileTimes)/.test(path));
+    if (input === undefined) throw new GridError('NOT_FOUND', `${owner} has no uploaded input ${sha256}`);
+    return send(reply, { ref: input.ref, bytes: null });
+  }
+
+  serve('GET /api/jobs/:id/input', async ({ params: { id }, query: { sha256 }, scope, reply }) =>
+    sendInput(reply, `job ${id}`, admittedObjectsOf(await requireJob(store, publicJobId(id), scope)), sha256),
+  );
+
+  serve('GET /api/schedules/:name/input', async (checked) =>
+    sendInput(checked.reply, 'the schedule', admittedObjectsOf(await firstStepOf(store, checked)), checked.query.sha256),
+  );
+}
 
 /** The stored inputs, outputs and receipts of jobs. */
 export function jobOutputRoutes(serve: Serve, { jobs, services, host }: GatewayArgs): void {
@@ -151,12 +175,7 @@ export function jobOutputRoutes(serve: Serve, { jobs, services, host }: GatewayA
     throw new GridError('NOT_FOUND', `job ${id} has no shard ${index}`);
   });
 
-  serve('GET /api/jobs/:id/input', async ({ params: { id }, query: { sha256 }, scope, reply }) => {
-    const admitted = admittedObjectsOf(await requireJob(services.store, publicJobId(id), scope));
-    const input = admitted.find(({ path, ref }) => ref.sha256 === sha256 && /^(bundles|shards\.table|fileTimes)/.test(path));
-    if (input === undefined) throw new GridError('NOT_FOUND', `job ${id} has no uploaded input ${sha256}`);
-    return sendOutput(reply, { ref: input.ref, bytes: null });
-  });
+  inputRoutes(serve, services.store, sendOutput);
 
   serve('GET /api/jobs/:id/imported', async ({ params: { id }, scope, reply }) => {
     const { imported } = await jobs.summary(id, scope);

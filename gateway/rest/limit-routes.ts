@@ -1,6 +1,7 @@
-import type { ResourceSummary } from '#contract/api/job-limits.ts';
+import type { JobLimitsChange, ResourceSummary } from '#contract/api/job-limits.ts';
 import { isVisibleTo } from '#contract/jobs/private-job.ts';
 import { GridError } from '#runtime/errors.ts';
+import type { ApiKeyRow } from '#store/rows.ts';
 import { countedAttempts, type LimitedJob } from '#store/rules/quota.ts';
 
 import type { GatewayArgs } from '../context.ts';
@@ -8,18 +9,44 @@ import type { Serve } from '../http/router.ts';
 
 const amountOf = ({ uses = {} }: LimitedJob, name: string): number => (Object.hasOwn(uses, name) ? (uses[name] ?? 0) : 0);
 
-/** The job limits of each person, and counted resources, such as software licences, of which only a set number may be in use. */
+/** The limits of keys and persons, and counted resources, such as software licences, of which only a set number may be in use. */
 export function limitRoutes(serve: Serve, { services, placement, jobs, host }: GatewayArgs): void {
-  serve('PUT /api/keys/:id/job-limits', async ({ params: { id }, body }) => {
+  /** Limits set on a misspelt key would have no effect. */
+  async function keyNamed(id: string): Promise<ApiKeyRow> {
     const key = await services.store.findApiKey(id);
-    if (key === null)
-      throw new GridError('NOT_FOUND', `there is no key ${id}`, { path: 'id', fix: '`corpgrid keys list` shows their ids' });
-    const lowered = await services.store.changePersonLimits(key, body);
+    if (key !== null) return key;
+    throw new GridError('NOT_FOUND', `there is no key ${id}`, { path: 'id', fix: '`corpgrid keys list` shows their ids' });
+  }
+
+  /** Returns the number of jobs whose priority was lowered. */
+  async function limitJobs(key: ApiKeyRow, change: JobLimitsChange): Promise<number> {
+    const lowered = await services.store.changePersonLimits(key, change);
     // This only informs the jobs' actors. A job may have ended meanwhile, and placement also reads priorities from the store.
-    for (const job of lowered) await jobs.setPriority(job, body.maxPriority ?? 0, null).catch(() => {});
+    for (const job of lowered) await jobs.setPriority(job, change.maxPriority ?? 0, null).catch(() => {});
     placement.policiesChanged();
+    return lowered.length;
+  }
+
+  serve('GET /api/keys/:id/limits', async ({ params }) => services.store.keyLimits((await keyNamed(params.id)).id));
+
+  serve('PUT /api/keys/:id/limits', async ({ params, body }) => {
+    const { id } = await keyNamed(params.id);
+    await services.store.setKeyLimits(id, body);
+    return services.store.keyLimits(id);
+  });
+
+  serve('PATCH /api/keys/:id/limits', async ({ params, body: { maxPriority, maxCores, ...rates } }) => {
+    const key = await keyNamed(params.id);
+    if (maxPriority !== undefined || maxCores !== undefined) await limitJobs(key, { maxPriority, maxCores });
+    if (Object.keys(rates).length > 0) await services.store.setKeyLimits(key.id, rates);
+    return services.store.keyLimits(key.id);
+  });
+
+  serve('PUT /api/keys/:id/job-limits', async ({ params, body }) => {
+    const key = await keyNamed(params.id);
+    const loweredJobs = await limitJobs(key, body);
     const limitsOf = await services.store.personLimits();
-    return { tenant: key.tenant, name: key.name, ...limitsOf(key), loweredJobs: lowered.length };
+    return { tenant: key.tenant, name: key.name, ...limitsOf(key), loweredJobs };
   });
 
   async function summaryOf(name: string, count: number, users: readonly LimitedJob[], scope: string | null): Promise<ResourceSummary> {

@@ -25,17 +25,17 @@ export async function saveSchedule(services: Services, order: Order, by: Princip
   const overlap = order.overlap ?? (missed === 'all' ? 'wait' : 'skip');
   const { tenant, name } = order;
   const { cron, timeZone, first } = checkTimes({ ...order, missed, overlap }, 'UTC', at);
-  const steps = await checkSteps(services, order, by, at);
+  const others = await store.listSchedules({ tenant });
+  const old = others.find((row) => row.name === name);
+  const steps = await checkSteps(services, order, by, at, (old && (await store.scheduleSteps(old))) ?? []);
   let found = await store.findApiKey(by.keyId);
   // A session from a sign-in link stands for the key that asked for the link, so that the schedule outlasts the session.
   while (found?.session === true && found.issuedBy !== undefined) found = await store.findApiKey(found.issuedBy);
   const key = { id: found?.id ?? by.keyId, name: found?.name ?? by.name, expiresAt: found?.expiresAt ?? null };
-  const others = await store.listSchedules({ tenant });
-  const old = others.find((row) => row.name === name);
   if (old === undefined && others.length >= MAX_SCHEDULES)
     throw new GridError('CONFLICT', `the tenant ${tenant} has ${MAX_SCHEDULES} schedules, which is the limit`, { fix: 'delete one' });
   if (old !== undefined && !(replace && mayChange(by, old.key.name))) {
-    const fix = `choose another name${mayChange(by, old.key.name) ? ', or replace it (--replace)' : ''}`;
+    const fix = `choose another name${mayChange(by, old.key.name) ? ', or add --replace' : ''}`;
     throw new GridError(replace ? 'FORBIDDEN' : 'CONFLICT', `the schedule ${name} exists, and belongs to ${old.key.name}`, { fix });
   }
   // Of equal notification targets the last is kept. Those with `on: 'end'` also cover failures, so they are sorted last.
@@ -95,7 +95,13 @@ function checkTimes(order: Pick<Order, 'cron' | 'timeZone' | 'missed' | 'overlap
   return { cron, timeZone, first };
 }
 
-async function checkSteps(services: Services, { jobs, tenant }: Order, by: Principal, at: number): Promise<ScheduleStep[]> {
+async function checkSteps(
+  services: Services,
+  { jobs, tenant }: Order,
+  by: Principal,
+  at: number,
+  replaced: readonly ScheduleStep[],
+): Promise<ScheduleStep[]> {
   await admitBytes(services, tenant, 0, at);
   const steps: ScheduleStep[] = [];
   for (const { id, spec, notify } of jobs) {
@@ -108,7 +114,7 @@ async function checkSteps(services: Services, { jobs, tenant }: Order, by: Princ
     if ((spec.tenant ?? tenant) !== tenant) throw refusal('tenant', `remove it, because the schedule belongs to ${tenant}`);
     await checkPools(services.store, tenant, spec.constraints?.pools);
     await admitSpec(services, spec, { ...claimingOf(by, tenant), owner: by.name }, at);
-    steps.push({ id, spec, targets: await storeTargets(services, tenant, notify, at) });
+    steps.push({ id, spec, targets: await storeTargets({ ...services, replaced }, tenant, notify, at) });
   }
   return steps;
 }

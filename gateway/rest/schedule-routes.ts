@@ -1,3 +1,5 @@
+import { shareObjects } from '#actors/job/job-objects.ts';
+import { readJobFiles } from '#actors/job/views/job-files.ts';
 import { listedSummary } from '#actors/job/views/job-view.ts';
 import { advanceSchedule, controlSchedule } from '#actors/schedule/advance-schedule.ts';
 import { cronWarnings } from '#actors/schedule/due-times.ts';
@@ -11,7 +13,8 @@ import type { ScheduleSummary } from '#contract/schedules/schedules.ts';
 import { GridError } from '#runtime/errors.ts';
 import { mapBounded } from '#runtime/map-bounded.ts';
 import { commandLineOf, type ListedJob } from '#store/job-list.ts';
-import type { ScheduleRow } from '#store/schedules/schedules.ts';
+import type { ScheduleRow, ScheduleStep } from '#store/schedules/schedules.ts';
+import type { Store } from '#store/store.ts';
 
 import type { GatewayArgs } from '../context.ts';
 import type { Checked, Serve } from '../http/router.ts';
@@ -25,6 +28,24 @@ function statusOfRun(listed: readonly ListedJob[]): JobStatus | null {
   const jobs = listed.map(listedSummary);
   const decidingJob = jobs.findLast((job) => !isOver(job)) ?? jobs.findLast((job) => job.state !== 'done' && !job.skipped) ?? jobs.at(-1);
   return decidingJob ? jobStatus(decidingJob) : null;
+}
+
+type ByName = Omit<Checked<'GET /api/schedules/:name'>, 'body'>;
+
+async function requireSchedule(store: Store, { by, params: { name }, query }: ByName, check = mayChange): Promise<ScheduleRow> {
+  const tenant = tenantOf(by, query.tenant);
+  const row = (await store.listSchedules({ tenant })).find((each) => each.name === name);
+  if (row === undefined)
+    throw new GridError('NOT_FOUND', `the tenant ${tenant} has no schedule ${name}`, { fix: '`corpgrid schedules` lists them' });
+  requireOwner(by, row.key.name, `the schedule ${name}`, check);
+  return row;
+}
+
+/** For a caller who may replace the schedule. @throws GridError NOT_FOUND, FORBIDDEN */
+export async function firstStepOf(store: Store, checked: ByName): Promise<ScheduleStep & { tenant: string }> {
+  const row = await requireSchedule(store, checked);
+  const step = (await store.scheduleSteps(row))?.[0];
+  return step === undefined ? firstStepOf(store, checked) : { ...step, tenant: row.tenant };
 }
 
 export function scheduleRoutes(serve: Serve, { jobs, services, host: { clock }, randomId }: GatewayArgs): void {
@@ -52,17 +73,7 @@ export function scheduleRoutes(serve: Serve, { jobs, services, host: { clock }, 
     return { ...shown, state, ...details, lastRun: lastRun && { ...lastRun, status: statusOfRun(last) } };
   }
 
-  async function rowOf(
-    { by, params: { name }, query }: Omit<Checked<'GET /api/schedules/:name'>, 'body'>,
-    check = mayChange,
-  ): Promise<ScheduleRow> {
-    const tenant = tenantOf(by, query.tenant);
-    const row = (await store.listSchedules({ tenant })).find((each) => each.name === name);
-    if (row === undefined)
-      throw new GridError('NOT_FOUND', `the tenant ${tenant} has no schedule ${name}`, { fix: '`corpgrid schedules` lists them' });
-    requireOwner(by, row.key.name, `the schedule ${name}`, check);
-    return row;
-  }
+  const rowOf = (checked: ByName, check = mayChange): Promise<ScheduleRow> => requireSchedule(store, checked, check);
 
   serve('GET /api/schedules', async ({ query: { tenant }, by, scope }) => {
     return mapBounded(await store.listSchedules({ tenant: tenant === undefined ? scope : tenantOf(by, tenant) }), 2, (row) =>
@@ -98,6 +109,12 @@ export function scheduleRoutes(serve: Serve, { jobs, services, host: { clock }, 
       return { dueAt, jobs: listed.map(({ id }) => id).toReversed(), status: statusOfRun(listed), warnings };
     });
     return { ...(await summaryOf(row, checked.by)), steps, runs };
+  });
+
+  serve('GET /api/schedules/:name/job', async (checked) => {
+    const step = await firstStepOf(store, checked);
+    await shareObjects(store, step, checked.by, clock.wall());
+    return { id: step.id, spec: step.spec, ...(await readJobFiles(services.objects, step.spec)) };
   });
 
   for (const action of ['run', 'pause', 'resume'] as const) {

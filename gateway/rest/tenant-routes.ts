@@ -38,7 +38,7 @@ export function tenantRoutes(serve: Serve, { services, placement, pools, host, k
     const { pools: _pools, allowHosts = before.allowHosts ?? [], ...settings } = change;
     const notify = change.notify && (await storeTargets(services, name, change.notify, host.clock.wall(), allowHosts));
     const policy = policyAfter(before, { ...settings, notify, allowHosts: [...new Set(allowHosts)] });
-    await services.store.setTenantPolicy(name, policy, host.clock.wall());
+    await services.store.setTenantPolicy(name, policy, host.clock.wall(), Object.keys(change));
     if (typeof change.storageBytes === 'number') await measure(name, host.clock.now() + COUNTING_MS);
     placement.policiesChanged();
     if (change.shareWork !== undefined) knownKeys.forgetAll();

@@ -1,20 +1,14 @@
 import { SLOW_ASK } from '#actors/ask-deadlines.ts';
 import { readDeviceHistory, readUsageTotals } from '#actors/history/read-usage.ts';
+import { Prices } from '#contract/api/usage-totals.ts';
 import type { UsageReport } from '#contract/api/usage.ts';
-import { GridError } from '#runtime/errors.ts';
 
 import type { GatewayArgs } from '../context.ts';
 import { reportScope } from '../http/requests.ts';
 import type { Serve } from '../http/router.ts';
 
-/** What the grid delivered, its prices, and the usage limits of keys. */
+/** What the grid delivered, and its prices. */
 export function usageRoutes(serve: Serve, { tenants, services, usageLog, currentUsage, host }: GatewayArgs): void {
-  /** Limits set on a misspelt key would have no effect. */
-  async function keyNamed(id: string): Promise<string> {
-    if ((await tenants.listKeys(undefined, SLOW_ASK)).some((key) => key.id === id)) return id;
-    throw new GridError('NOT_FOUND', `there is no key ${id}`, { path: 'id', fix: '`corpgrid keys list` shows their ids' });
-  }
-
   /** Sums by tenant, key and model. Keys other than admin and auditor keys see only their own tenant. */
   serve('GET /api/usage', async ({ query: { tenant, key, from, to }, by }) => {
     await usageLog.flush(undefined, SLOW_ASK);
@@ -42,16 +36,16 @@ export function usageRoutes(serve: Serve, { tenants, services, usageLog, current
     return { prices };
   });
 
-  serve('DELETE /api/usage/prices', async () => {
+  serve('PATCH /api/usage/prices', async ({ body }) => {
+    await services.store.setPrices(Prices.parse({ currency: 'USD', ...body }), Object.keys(body));
+    const prices = await services.store.prices();
+    if (Object.values(prices ?? {}).some((price) => Number(price) > 0)) return { prices };
     await services.store.setPrices(null);
     return { prices: null };
   });
 
-  serve('GET /api/keys/:id/limits', async ({ params }) => services.store.keyLimits(await keyNamed(params.id)));
-
-  serve('PUT /api/keys/:id/limits', async ({ params, body }) => {
-    const id = await keyNamed(params.id);
-    await services.store.setKeyLimits(id, body);
-    return services.store.keyLimits(id);
+  serve('DELETE /api/usage/prices', async () => {
+    await services.store.setPrices(null);
+    return { prices: null };
   });
 }

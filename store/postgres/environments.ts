@@ -41,8 +41,5 @@ export function environmentMethods(db: Database): EnvironmentMethods {
       const { rows } = await (dryRun ? sql`select id ${unused}` : sql`delete ${unused} returning id`).execute(db);
       return rows.length;
     },
-    async setBuilder(device, isBuilder) {
-      await sql`update devices set builder = ${isBuilder} where id = ${device}`.execute(db);
-    },
   };
 }

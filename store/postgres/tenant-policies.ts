@@ -18,12 +18,13 @@ export function tenantMethods(db: Database): TenantMethods {
     ...handOverMethods(db),
     ...storageMethods(db),
     ...jobLimitMethods(db),
-    async setTenantPolicy(tenant, policy, at) {
+    async setTenantPolicy(tenant, policy, at, changed = FIELDS) {
       const columns = FIELDS.map(columnOf);
       const values = FIELDS.map((field) => valueOf(policy[field]));
+      const replaced = ['name', ...FIELDS.filter((field) => changed.includes(field))].map(columnOf);
       await sql`
         insert into tenants (name, created_at, ${sql.join(columns)}) values (${tenant}, ${at}, ${sql.join(values)})
-        on conflict (name) do update set ${sql.join(columns.map((column) => sql`${column} = excluded.${column}`))},
+        on conflict (name) do update set ${sql.join(replaced.map((column) => sql`${column} = excluded.${column}`))},
           -- Nothing has kept the measurement of a tenant without a quota current.
           measure_at = case when tenants.storage_bytes is null then 0 else tenants.measure_at end
       `.execute(db);

@@ -47,10 +47,11 @@ export function usageTotalsMethods(db: Database): UsageTotalsMethods {
       const { rows } = await sql<{ prices: Prices }>`select prices from usage_prices`.execute(db);
       return rows[0]?.prices ?? null;
     },
-    async setPrices(prices) {
+    async setPrices(prices, changed) {
       if (prices === null) return void (await sql`delete from usage_prices`.execute(db));
       await sql`
-        insert into usage_prices (id, prices) values (1, ${JSON.stringify(prices)}::jsonb) on conflict (id) do update set prices = excluded.prices
+        insert into usage_prices (id, prices) values (1, ${JSON.stringify(prices)}::jsonb)
+        on conflict (id) do update set prices = usage_prices.prices || ${JSON.stringify(prices, changed && [...changed])}::jsonb
       `.execute(db);
     },
   };

@@ -42,9 +42,9 @@ export function storeEnvironmentsContract(open: OpenStore): void {
       const { store } = await Scene.open(open);
       await store.createEnrolmentToken({ hash: 't', name: 'local', uses: 1, createdAt: 1, expiresAt: 100, builder: true });
       expect(await store.enrol('t', { id: 'd', name: 'desk', publicKey: 'key' }, 2)).toMatchObject({ builder: true });
-      await store.setBuilder('d', false);
+      await store.changeDevices(['d'], { builder: false });
       expect((await store.listDevices()).map(({ builder }) => builder)).toEqual([undefined]);
-      await store.setBuilder('d', true);
+      await store.changeDevices(['d'], { builder: true });
       expect(await store.findDevice('d')).toMatchObject({ builder: true });
     });
   });

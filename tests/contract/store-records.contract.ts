@@ -61,6 +61,8 @@ export function storeRecordsContract(open: OpenStore): void {
       expect(await store.keyLimits('key-1')).toEqual(none);
       await store.setKeyLimits('key-1', { requestsPerMinute: 5, tokensPerMinute: null, monthlyTokens: 2 ** 40 });
       expect(await store.keyLimits('key-1')).toEqual({ requestsPerMinute: 5, tokensPerMinute: null, monthlyTokens: 2 ** 40 });
+      await store.setKeyLimits('key-1', { requestsPerMinute: null, tokensPerMinute: 7 });
+      expect(await store.keyLimits('key-1')).toEqual({ requestsPerMinute: null, tokensPerMinute: 7, monthlyTokens: 2 ** 40 });
       await store.setKeyLimits('key-1', none);
       expect(await store.keyLimits('key-1')).toEqual(none);
     });
@@ -77,6 +79,8 @@ export function storeRecordsContract(open: OpenStore): void {
         ['art', { weight: 0.5, maxRunning: null, maxGpus: 3 }],
         ['physics', { weight: 2.5, maxRunning: 10, maxGpus: 0 }],
       ]);
+      await store.setTenantPolicy('physics', { ...none, weight: 3 }, 4, ['weight', 'maxGpus']);
+      expect((await store.tenantPolicies()).get('physics')).toEqual({ weight: 3, maxRunning: 10, maxGpus: null });
       await store.setTenantPolicy('physics', none, 4);
       expect((await store.tenantPolicies()).get('physics')).toEqual(none);
     });

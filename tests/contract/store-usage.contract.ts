@@ -216,6 +216,9 @@ export function storeUsageContract(open: OpenStore): void {
         await store.setPrices(given);
         expect(await store.prices()).toEqual(given);
       }
+      await store.setPrices(prices, ['gpuHour']);
+      await store.setPrices({ ...prices, coreHour: 7, gpuHour: 8 }, ['gpuHour']);
+      expect(await store.prices()).toEqual({ ...prices, gpuHour: 8 });
     });
   });
 }

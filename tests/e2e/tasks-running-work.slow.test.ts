@@ -239,7 +239,7 @@ describeRealGridUi('tasks with running work', (ui) => {
     await page.getByRole('link', { name: 'shopping', exact: true }).first().click();
     await page.getByRole('region', { name: 'Last crash' }).getByText('there is no folder shopping').waitFor();
     await button(page, 'Send a message').click();
-    await page.getByRole('textbox', { name: 'Message' }).fill('write');
+    await page.getByRole('combobox', { name: 'Message' }).selectOption('write');
     await page.getByLabel('Payload').fill('eggs');
     await confirm(page, 'Send');
     await page
@@ -288,12 +288,12 @@ describeRealGridUi('tasks with running work', (ui) => {
     expect(await empty.evaluate('navigator.clipboard.readText()')).toBe(`export CORPGRID_URL=${ui.grid.url} CORPGRID_KEY=${key}`);
 
     const page = await ui.open('/devices/add');
-    await button(page, 'Create join line').click();
+    const [created] = await Promise.all([page.waitForResponse('**/api/tokens'), button(page, 'Create join line').click()]);
     await page.getByText('Waiting for a machine').waitFor();
-    await ui.grid.startAgent('server');
-    await button(page, 'Let server build environments').waitFor();
+    await ui.grid.startAgent('server', { environment: { CORPGRID_TOKEN: (await created.json()).token } });
+    await button(page, 'Let it build environments').waitFor();
     await checkView(page, 'act-joined');
-    await button(page, 'Let server build environments').click();
+    await button(page, 'Let it build environments').click();
     await page.getByText('It builds environments.').waitFor();
     expect((await ui.grid.client.builders()).map(({ name }) => name)).toContain('server');
   });

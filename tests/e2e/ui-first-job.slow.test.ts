@@ -211,13 +211,11 @@ describeRealGridUi('a user without a terminal', (ui) => {
   it('gets the earlier key back after opening an invitation', async () => {
     const { key } = await ui.grid.client.post('/api/keys', { name: 'invited', role: 'submitter' });
     const page = await ui.open('/jobs');
-    const storedKey = () => page.evaluate('localStorage.getItem("corpgrid.key")');
-    const own = await storedKey();
     await page.goto(`${ui.grid.url}/jobs#code=${(await ui.grid.client.createLoginCode(key)).code}`);
     await button(page, 'Use the earlier key again').waitFor();
     await checkView(page, 'key-replaced');
     await button(page, 'Use the earlier key again').click();
-    await expect.poll(storedKey).toBe(own);
+    await button(page, 'Signed in as first admin').waitFor();
   });
 
   it('loads only the first of 100,000 outputs, until a search needs the others', async () => {

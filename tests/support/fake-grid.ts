@@ -132,6 +132,7 @@ export async function startFakeGrid({
     if (pathname === '/api/usage/now') return void response.end(JSON.stringify({ tenants: [], others: { running: 0, cores: 0, gpus: 0 } }));
     if (list !== undefined) return void response.writeHead(200, { 'content-type': 'application/json' }).end(JSON.stringify(list));
     if (pathname.endsWith('/resources')) return void response.end(JSON.stringify({ times: [], cores: [], memoryBytes: [] }));
+    if (pathname === '/v1/batches') return void response.end(JSON.stringify({ data: [] }));
     if (pathname.startsWith('/v1/')) return void speak(request, response);
     if (pathname === '/api/whoami')
       return void response

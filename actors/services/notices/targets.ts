@@ -11,6 +11,7 @@ import { isLoopback } from '#runtime/listen-url.ts';
 import { isWithin, scopeOf } from '#runtime/net/address-scope.ts';
 import { bare, type Endpoint } from '#runtime/net/route.ts';
 import type { StoredTarget } from '#store/notices.ts';
+import type { ScheduleStep } from '#store/schedules/schedules.ts';
 
 /** Checks the targets of notices, and encrypts their URLs with a key of the tenant. The vault holds that key, so a rotation rewrites no target. */
 
@@ -42,13 +43,19 @@ export function endpointOf(url: URL, tenant: string, hosts: readonly string[] = 
 }
 
 /**
- * Returns the targets in the form in which they are stored. The address `job:ID` stands for all targets of that job.
+ * Returns the targets in the form in which they are stored. The address `job:ID` stands for all targets of that job, which
+ * may be a step of the `replaced` schedule.
  *
  * @param hosts the host patterns that webhooks may reach; by default those of the tenant's policy
  * @throws GridError FORBIDDEN, CONFLICT, NOT_FOUND
  */
 export async function storeTargets(
-  { store, secrets, smtp }: Pick<Services<'tenantPolicies' | 'findJob'>, 'store' | 'secrets' | 'smtp'>,
+  {
+    store,
+    secrets,
+    smtp,
+    replaced,
+  }: Pick<Services<'tenantPolicies' | 'findJob'>, 'store' | 'secrets' | 'smtp'> & { replaced?: readonly ScheduleStep[] },
   tenant: string,
   notify: readonly NoticeTarget[] | undefined,
   at: number,
@@ -61,7 +68,8 @@ export async function storeTargets(
       if (smtp === undefined) throw new GridError('CONFLICT', NO_MAIL, { path: 'notify' });
       stored.push({ to: url.href, on, digest: url.href });
     } else if (url.protocol === 'job:') {
-      const job = await store.findJob(url.pathname.toLowerCase());
+      const step = replaced?.find(({ id }) => id === url.pathname);
+      const job = step ? { id: step.id, tenant, notify: step.targets } : await store.findJob(url.pathname.toLowerCase());
       if (job === null || !isVisibleTo(tenant, job.id, job.tenant))
         throw new GridError('NOT_FOUND', `no job ${url.pathname}`, { path: 'notify' });
       // 'end' is the default of `on`, so each copied target then keeps its own setting. 'failure' restricts all of them to failures.

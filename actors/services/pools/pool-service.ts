@@ -92,6 +92,11 @@ export class PoolService {
     const [row] = await this.#rowsOf([id]);
     if (change.trusted === true && row?.state === 'revoked')
       throw new GridError('CONFLICT', `${id} is revoked, so it cannot be trusted`, { fix: 'enrol the machine again' });
+    const os = row?.capabilities?.os ?? 'linux';
+    if (change.builder === true && (row?.state === 'revoked' || os !== 'linux')) {
+      const problem = row?.state === 'revoked' ? 'is revoked' : `runs ${os}`;
+      throw new GridError('CONFLICT', `${id} ${problem}, so it cannot build environments`, { fix: 'choose an enrolled Linux device' });
+    }
     await requirePools(this.#args.store, change.pools, row?.pools);
     await this.#changeDevices([id], change);
   }

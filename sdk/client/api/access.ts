@@ -18,6 +18,8 @@ export function accessRoutes({ call }: RouteCalls) {
     revokeKey: (id: string) => call('POST /api/keys/:id/revoke', { params: { id } }),
     keyLimits: (id: string) => call('GET /api/keys/:id/limits', { params: { id } }),
     setKeyLimits: (id: string, limits: KeyLimits) => call('PUT /api/keys/:id/limits', { params: { id }, body: limits }),
+    changeKeyLimits: (id: string, body: BodyOf<'PATCH /api/keys/:id/limits'>) =>
+      call('PATCH /api/keys/:id/limits', { params: { id }, body }),
     setJobLimits: (id: string, body: JobLimitsChange) => call('PUT /api/keys/:id/job-limits', { params: { id }, body }),
     resources: () => call('GET /api/resources'),
     setResource: (name: string, count: number) => call('PUT /api/resources/:name', { params: { name }, body: { count } }),

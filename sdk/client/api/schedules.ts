@@ -4,7 +4,7 @@ import type { ScheduleChange, ScheduleOptions } from '#contract/schedules/schedu
 
 import type { RouteCalls } from './transport.ts';
 
-export function scheduleRoutes({ call }: RouteCalls) {
+export function scheduleRoutes({ call, open }: RouteCalls) {
   return {
     schedules: (tenant?: string) => call('GET /api/schedules', { query: { tenant } }),
     /** The objects of the jobs must be uploaded. Default time zone: this machine's. */
@@ -15,6 +15,9 @@ export function scheduleRoutes({ call }: RouteCalls) {
       return call('PUT /api/schedules/:name', { params: { name }, query: { tenant }, body: { ...settings, timeZone, jobs } });
     },
     schedule: (name: string, tenant?: string) => call('GET /api/schedules/:name', { params: { name }, query: { tenant } }),
+    scheduledJob: (name: string, tenant?: string) => call('GET /api/schedules/:name/job', { params: { name }, query: { tenant } }),
+    scheduledInput: ({ name, tenant }: { name: string; tenant: string }, sha256: string, range?: string) =>
+      open('GET /api/schedules/:name/input', { params: { name }, query: { tenant, sha256 }, range }),
     changeSchedule: (name: string, body: ScheduleChange, tenant?: string) =>
       call('PUT /api/schedules/:name/settings', { params: { name }, query: { tenant }, body }),
     controlSchedule: (name: string, action: 'run' | 'pause' | 'resume', tenant?: string) =>

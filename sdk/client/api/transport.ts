@@ -8,7 +8,7 @@ import type { Reply } from '#runtime/net/node-request.ts';
 /** One request to the REST API. */
 export interface ApiRequest {
   /** Default: GET. */
-  readonly method?: 'GET' | 'POST' | 'PUT' | 'DELETE';
+  readonly method?: 'GET' | 'POST' | 'PUT' | 'PATCH' | 'DELETE';
   readonly path: string;
   /** Sent as JSON, unless it is a `FormData`. */
   readonly body?: unknown;

@@ -1,4 +1,4 @@
-import type { Prices, UsageTotalsQuery } from '#contract/api/usage-totals.ts';
+import type { Prices, PricesChange, UsageTotalsQuery } from '#contract/api/usage-totals.ts';
 
 import type { RouteCalls } from './transport.ts';
 
@@ -15,6 +15,7 @@ export function usageRoutes({ call }: RouteCalls) {
     prices: () => call('GET /api/usage/prices'),
     /** A price that is left out is 0. */
     setPrices: (prices: Pick<Prices, 'currency'> & Partial<Prices>) => call('PUT /api/usage/prices', { body: prices }),
+    changePrices: (body: PricesChange) => call('PATCH /api/usage/prices', { body }),
     deletePrices: () => call('DELETE /api/usage/prices'),
   };
 }

@@ -120,7 +120,8 @@ export function poolMethods(db: Database): PoolMethods {
         const pools = rows.map((row) => namesColumn(poolsAfter(row.pools ?? [], change)));
         await sql`
           update devices d
-          set name = coalesce(${name}::text, d.name), trusted = coalesce(${change.trusted ?? null}::boolean, d.trusted), pools = c.pools::jsonb
+          set name = coalesce(${name}::text, d.name), trusted = coalesce(${change.trusted ?? null}::boolean, d.trusted), pools = c.pools::jsonb,
+            builder = coalesce(${change.builder ?? null}::boolean, d.builder)
           from unnest(${rows.map(({ id }) => id)}::text[], ${pools}::text[]) c (id, pools) where d.id = c.id
         `.execute(tx);
       }),

@@ -42,7 +42,7 @@ export const OPEN_TO = {
   inference:
     /^\w+ \/(v1\/|api\/(whoami|cli|cli\/files\/:name|sign-out|sign-in\/codes|receipts\/:id|version|tags|ps|show|pull|chat|generate|embed|embeddings)$)/,
   viewer:
-    /^GET \/(metrics$|v1\/models|api\/(whoami|cli|jobs(?!\/:id\/(spec|input)$)|deployments(?!\/:name\/options$)|schedules|erasures|notices$|environments|builders|log|receipts|cluster|coordinators|devices|pools|resources|history|trust|models(\/:name\/(settings|fit))?$|usage|storage|events))|^GET \/api\/(version|tags|ps)$|^POST \/api\/(sign-out|sign-in\/codes|show|pull)$|^(jobs|devices|watch|unwatch|shard|why|devices:unwatch|map|map:unwatch)$/,
+    /^GET \/(metrics$|v1\/models|api\/(whoami|cli|jobs(?!\/:id\/(spec|input)$)|deployments(?!\/:name\/options$)|schedules(?!\/:name\/(job|input)$)|erasures|notices$|environments|builders|log|receipts|cluster|coordinators|devices|pools|resources|history|trust|models(\/:name\/(settings|fit))?$|usage|storage|events))|^GET \/api\/(version|tags|ps)$|^POST \/api\/(sign-out|sign-in\/codes|show|pull)$|^(jobs|devices|watch|unwatch|shard|why|devices:unwatch|map|map:unwatch)$/,
   // Its key is for another pool than the rows use.
   autoscaler: /^GET \/api\/(whoami|cli)|^POST \/api\/sign-(out|in\/codes)$/,
   auditor: /^GET \/(metrics$|api\/(whoami|cli|usage|storage|events|devices\/:id\/history$))|^POST \/api\/sign-(out|in\/codes)$/,
@@ -243,6 +243,7 @@ export const ROUTES: Readonly<Record<string, Row>> = {
   'GET /api/resources': { access: 'anyKey' },
   'PUT /api/resources/:name': { access: 'admin', of: () => 'matlab', body: { count: 1 } },
   'DELETE /api/resources/:name': { access: 'admin', of: () => 'unknown', status: 404 },
+  'PATCH /api/keys/:id/limits': { access: 'admin', of: the.apiKey, body: { maxCores: 1_000, requestsPerMinute: 1, monthlyTokens: null } },
   'PUT /api/keys/:id/limits': { access: 'admin', of: the.apiKey, body: { requestsPerMinute: 1, tokensPerMinute: 1, monthlyTokens: 1 } },
   'GET /api/sign-in': { access: 'public' },
   'POST /api/sign-in': { access: 'public', body: the.signInRequest },
@@ -266,6 +267,8 @@ export const ROUTES: Readonly<Record<string, Row>> = {
   'PUT /api/schedules/:name': { ...scheduled, body: the.scheduleRequest },
   'PUT /api/schedules/:name/settings': { ...scheduled, body: { cron: '@yearly', timeZone: 'UTC', missed: 'once', overlap: 'allow', keep: 5 } },
   'GET /api/schedules/:name': { ...scheduled, access: 'namedTenant' },
+  'GET /api/schedules/:name/job': scheduled,
+  'GET /api/schedules/:name/input': { ...scheduled, query: { tenant: TENANT, sha256: 'a'.repeat(64) }, status: 404 },
   'POST /api/schedules/:name/run': scheduled,
   'POST /api/schedules/:name/pause': scheduled,
   'POST /api/schedules/:name/resume': scheduled,
@@ -303,6 +306,7 @@ export const ROUTES: Readonly<Record<string, Row>> = {
   'GET /api/usage/now': { access: 'anyKey', query: { tenant: TENANT } },
   'GET /api/usage/prices': { access: 'anyKey' },
   'PUT /api/usage/prices': { access: 'admin', body: { currency: 'EUR', coreHour: 0.04, gpuHour: 1, millionPromptTokens: 0.1, millionCompletionTokens: 0.4 } },
+  'PATCH /api/usage/prices': { access: 'admin', body: { currency: 'EUR', coreHour: 0.04 } },
   'DELETE /api/usage/prices': { access: 'admin' },
   'GET /api/receipts/:id': { access: 'tenantOrAdmin', of: the.receipt },
   'GET /api/actors': { access: 'admin' },

@@ -42,6 +42,11 @@ export const OF_ACCESS: Decisions = {
     await decide([id], limits);
     return shows(`/api/keys/${id}/limits`, limits);
   },
+  async 'PATCH /api/keys/:id/limits'(scene, decide) {
+    const [{ id }, maxCores, monthlyTokens] = [await newKey(scene), scene.int(1, 99), scene.int(1, 1e6)];
+    await decide([id], { maxCores, monthlyTokens });
+    return [shows(`/api/keys/${id}/limits`, { monthlyTokens }), lists('/api/keys', { id, maxCores })];
+  },
   async 'PUT /api/keys/:id/job-limits'(scene, decide) {
     const [{ id }, limits] = [await newKey(scene), { maxPriority: scene.int(0, 100), maxCores: scene.int(1, 99) }];
     await decide([id], limits);
@@ -117,6 +122,12 @@ export const OF_ACCESS: Decisions = {
     const prices = { ...PRICES, coreHour: int(1, 99) };
     await decide([], prices);
     return shows('/api/usage/prices', { prices });
+  }),
+  'PATCH /api/usage/prices': on('prices', async ({ admin, int }, decide) => {
+    const gpuHour = int(1, 99);
+    await admin.put('/api/usage/prices', PRICES);
+    await decide([], { gpuHour });
+    return shows('/api/usage/prices', { prices: { ...PRICES, gpuHour } });
   }),
   'DELETE /api/usage/prices': on('prices', async ({ admin }, decide) => {
     await admin.put('/api/usage/prices', PRICES);

@@ -13,7 +13,7 @@ function shuffled<T>(items: readonly T[], random: () => number): T[] {
 }
 
 async function make(scene: Scene, route: string, decision: Decision): Promise<() => Promise<void>> {
-  const [method, pattern] = route.split(' ') as ['POST' | 'PUT' | 'DELETE', string];
+  const [method, pattern] = route.split(' ') as ['POST' | 'PUT' | 'PATCH' | 'DELETE', string];
   let wasSent = false;
   const decide: Decide = async (params, body, { query, key = scene.grid.adminKey } = {}) => {
     const values = [...params];

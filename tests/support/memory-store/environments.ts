@@ -1,6 +1,6 @@
 import type { EnvironmentMethods, EnvironmentRow } from '#store/environments.ts';
 import { isIn } from './retention.ts';
-import type { MemoryDevice, Tables } from './tables.ts';
+import type { Tables } from './tables.ts';
 import type { Connection, Transaction } from './transaction.ts';
 
 export function environmentMethods(connection: Connection, tables: Tables): EnvironmentMethods {
@@ -48,15 +48,6 @@ export function environmentMethods(connection: Connection, tables: Tables): Envi
         );
         if (!dryRun) for (const { id } of unused) tx.remove(environments, id);
         return unused.length;
-      }),
-    setBuilder: (id, isBuilder) =>
-      connection.transaction('setBuilder', async (tx) => {
-        await tx.statement();
-        await tx.lock('device', [id], 'no key update');
-        const device = tables.devices.get(id);
-        if (device === undefined) return;
-        const { builder: _builder, ...row } = device.row;
-        tx.set<MemoryDevice>(device, { row: { ...row, ...(isBuilder && { builder: true }) } });
       }),
   };
 }

@@ -84,9 +84,11 @@ export function poolMethods(connection: Connection, tables: Tables): PoolMethods
       stamped('changeDevices', async (tx) => {
         await tx.lock('device', sortedNames(ids), 'no key update');
         for (const device of ids.flatMap((id) => tables.devices.get(id) ?? [])) {
-          const { pools: before = [], ...row } = device.row;
-          const { name = row.name, trusted = row.trusted } = change;
-          tx.set<MemoryDevice>(device, { row: { ...row, name: storableText(name), trusted, ...poolsField(poolsAfter(before, change)) } });
+          const { pools: before = [], builder: wasBuilder, ...row } = device.row;
+          const { name = row.name, trusted = row.trusted, builder = wasBuilder } = change;
+          tx.set<MemoryDevice>(device, {
+            row: { ...row, name: storableText(name), trusted, ...(builder && { builder }), ...poolsField(poolsAfter(before, change)) },
+          });
         }
       }),
   };

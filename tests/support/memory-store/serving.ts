@@ -89,7 +89,10 @@ export function servingMethods(connection: Connection, tables: Tables): Serving 
     modelsFirstSeen: (models) =>
       connection.read('modelsFirstSeen', () => models.map(({ name, sha256 }) => tables.modelsFirstSeen.get(`${sha256} ${name}`) ?? 0)),
 
-    setKeyLimits: (key, limits) => write('setKeyLimits', `limits ${key}`, (tx) => tx.put(tables.keyLimits, key, { ...limits })),
+    setKeyLimits: (key, limits) =>
+      write('setKeyLimits', `limits ${key}`, (tx) =>
+        tx.put(tables.keyLimits, key, { ...(tables.keyLimits.get(key) ?? UNLIMITED), ...limits }),
+      ),
     keyLimits: (key) => connection.read('keyLimits', () => ({ ...(tables.keyLimits.get(key) ?? UNLIMITED) })),
 
     saveFile: (file) =>

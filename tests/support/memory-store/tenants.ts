@@ -1,4 +1,4 @@
-import { DEFAULT_POLICY, type TenantMethods } from '#store/tenant-policy.ts';
+import { DEFAULT_POLICY, policyAfter, type TenantMethods } from '#store/tenant-policy.ts';
 import { handOverMethods } from './hand-over.ts';
 import { jobLimitMethods } from './job-limits.ts';
 import type { Tables } from './tables.ts';
@@ -10,11 +10,13 @@ export function tenantMethods(connection: Connection, tables: Tables): TenantMet
     ...storageMethods(connection, tables),
     ...handOverMethods(connection, tables),
     ...jobLimitMethods(connection, tables),
-    setTenantPolicy: (tenant, policy) =>
+    setTenantPolicy: (tenant, policy, _at, changed) =>
       connection.transaction('setTenantPolicy', async (tx) => {
         await tx.statement();
         await tx.lock('tenant', [tenant], 'update');
-        tx.put(tables.tenantPolicies, tenant, { ...policy });
+        const stored = tables.tenantPolicies.get(tenant) ?? policy;
+        const change = changed && Object.fromEntries(changed.map((field) => [field, Reflect.get(policy, field) ?? null]));
+        tx.put(tables.tenantPolicies, tenant, change ? policyAfter(stored, change) : { ...policy });
       }),
     tenantPolicies: () =>
       connection.read('tenantPolicies', () => {

@@ -140,6 +140,9 @@ export function usageTotalsMethods(connection: Connection, tables: Tables): Usag
       }),
     pruneDeviceWork: (before) => change('pruneDeviceWork', { prunedBefore: Math.max(before, settings.prunedBefore) }),
     prices: () => connection.read('prices', () => settings.prices && { ...settings.prices }),
-    setPrices: (prices) => change('setPrices', { prices: prices && { ...prices } }),
+    setPrices(prices, changed) {
+      const kept = Object.entries(settings.prices ?? {}).filter(([field]) => changed?.includes(field) === false);
+      return change('setPrices', { prices: prices && { ...prices, ...Object.fromEntries(kept) } });
+    },
   };
 }

@@ -1,5 +1,6 @@
 <script lang="ts">
-  import { isLoginCode } from '#contract/agent/join-line.ts';
+  import { flushSync } from 'svelte';
+
   import { cliSignInLink } from '#contract/api/cli-sign-in.ts';
 
   import { browserTiming } from '../live/browser-timing.ts';
@@ -9,22 +10,25 @@
   import SignIn from '../routes/sign-in/SignIn.svelte';
   import { provideNow, provideRouter, provideThemes } from './context.ts';
   import { createAuth } from './auth.ts';
-  import { createKeyStore, keyFromFragment } from './key-store.ts';
+  import { clearDrafts } from './keep-draft.ts';
+  import { createKeyStore, KEY_ITEM, keyFromFragment } from './key-store.ts';
   import { createRouter } from './router.ts';
   import { openSession } from './grid-connection.ts';
   import Shell from './Shell.svelte';
   import { createSignIn } from './sign-in.ts';
-  import { tolerantStorage } from './storage.ts';
+  import { clearUserData, tolerantStorage } from './storage.ts';
   import { createThemes } from './theme.ts';
 
   /** The composition root: it passes the browser's address, storage, clock and network down. */
-  const signIn = createSignIn({ fetch: (url, init) => fetch(url, init), storage: tolerantStorage(() => sessionStorage) });
+  const tabStorage = tolerantStorage(() => sessionStorage);
+  const signIn = createSignIn({ fetch: (url, init) => fetch(url, init), storage: tabStorage });
   const storage = tolerantStorage(() => localStorage);
-  const keys = createKeyStore(storage);
+  const keys = createKeyStore(storage, tabStorage);
   const cliStep = signIn.cliStep(location);
   if (cliStep?.request) history.replaceState(null, '', cliSignInLink(cliStep.request));
-  /** The key that a link has replaced, as when an admin opens an invitation. */
-  let replacedKey = $state<string | null>(null);
+  let hasOwnKey = $state(keys.read() !== keys.shared());
+  const signOuts = new BroadcastChannel('corpgrid.sign-out');
+  signOuts.addEventListener('message', leave);
   const auth = createAuth({
     keys,
     given: takeKey(),
@@ -33,7 +37,7 @@
   const authState = reactive(auth.state);
 
   /** A key or code must not stay in the address, where it would be copied along with the link. */
-  function takeKey(): string | Promise<string> | null {
+  function takeKey(): Promise<string> | null {
     const callback = signIn.finishOidc(location);
     if (callback) {
       history.replaceState(null, '', callback.returnTo);
@@ -42,11 +46,13 @@
     const code = keyFromFragment(location.hash, 'code');
     const fragment = code ?? keyFromFragment(location.hash);
     if (fragment) history.replaceState(null, '', location.pathname + location.search + fragment.rest);
-    if (code) return isLoginCode(code.key) ? signIn.withCode(code.key).then(replaceKey) : signIn.withCode(code.key);
-    return fragment ? replaceKey(fragment.key) : null;
+    return fragment && Promise.resolve(code ? signIn.withCode(code.key) : fragment.key).then(keyOfLink);
   }
-  function replaceKey(key: string): string {
-    if (keys.read() !== key) replacedKey = keys.read();
+  /** Someone else's link, such as an invitation that an admin tries, signs in only this tab. */
+  async function keyOfLink(key: string): Promise<string> {
+    const shared = keys.shared();
+    hasOwnKey = shared !== null && shared !== key && (await signIn.isAnother(shared, key));
+    keys.setOwn(hasOwnKey ? key : null);
     return key;
   }
   /** The promise stays pending while the browser leaves for the provider. */
@@ -56,16 +62,35 @@
   /** The back button may restore this page as it was when the browser left for the provider. */
   function onpageshow(event: PageTransitionEvent): void {
     if (event.persisted && (cliStep !== null || authState.current.phase === 'verifying')) location.reload();
+    else if (event.persisted) follow();
+  }
+  function follow(): void {
+    hasOwnKey = keys.read() !== keys.shared();
+    auth.follow();
+  }
+  function onstorage({ key }: StorageEvent): void {
+    if (key === KEY_ITEM || key === null) follow();
+  }
+  /** Each tab runs this when any of them signs out. */
+  function leave(): void {
+    for (const key of new Set([keys.read(), keys.shared()])) if (key !== null) void signIn.end(key);
+    keys.setOwn(null);
+    keys.clear();
+    follow();
+    // A page stores its input when it closes.
+    flushSync();
+    clearDrafts();
+    clearUserData();
   }
   function onsignout(): void {
-    const key = keys.read();
-    if (key !== null) void signIn.end(key);
-    replacedKey = null;
-    auth.signOut();
+    signOuts.postMessage(null);
+    leave();
   }
-  function onrestore(): void {
-    if (replacedKey !== null) auth.signIn(replacedKey);
-    replacedKey = null;
+  function onkeychoice(choice: 'earlier' | 'link'): void {
+    const key = keys.read();
+    keys.setOwn(null);
+    if (choice === 'link' && key !== null) keys.save(key);
+    follow();
   }
   /** A sign-in link that is opened in this tab changes only the fragment, and does not reload the page. */
   function onhashchange(): void {
@@ -80,14 +105,14 @@
   provideThemes(createThemes({ storage, systemIsLight: matchMedia('(prefers-color-scheme: light)'), apply: (theme) => (root.dataset['theme'] = theme) }));
 </script>
 
-<svelte:window {onhashchange} {onpageshow} />
+<svelte:window {onhashchange} {onpageshow} {onstorage} />
 
 {#if cliStep !== null}
   <CliSignIn step={cliStep} methods={signIn.methods} onconfirm={async (request) => location.assign(await signIn.startCli(request))} />
 {:else if authState.current.phase === 'signed-in'}
   {#key authState.current.session}
-    <Shell session={authState.current.session} {onsignout} onrestore={replacedKey === null ? undefined : onrestore} />
+    <Shell session={authState.current.session} {onsignout} onkeychoice={hasOwnKey ? onkeychoice : undefined} />
   {/key}
 {:else}
-  <SignIn verifying={authState.current.phase === 'verifying'} problem={authState.current.phase === 'signed-out' ? authState.current.problem : null} methods={signIn.methods} {onoidc} onkey={(key) => auth.signIn(key)} />
+  <SignIn verifying={authState.current.phase === 'verifying'} problem={authState.current.phase === 'signed-out' ? authState.current.problem : null} methods={signIn.methods} {onoidc} onkey={(key) => ((hasOwnKey = false), auth.signIn(key))} />
 {/if}

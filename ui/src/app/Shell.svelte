@@ -21,7 +21,7 @@
   import TopBar from './TopBar.svelte';
 
   /** The frame of every signed-in page: navigation, the connection banner, link handling and shortcuts. */
-  const props: { session: Session; onsignout: () => void; onrestore?: (() => void) | undefined } = $props();
+  const props: { session: Session; onsignout: () => void; onkeychoice?: ((choice: 'earlier' | 'link') => void) | undefined } = $props();
   // App creates a new shell for each session.
   const session = untrack(() => props.session);
   const may = permissionsOf(session);
@@ -148,12 +148,13 @@
   </div>
 {/if}
 
-{#if props.onrestore}
+{#if props.onkeychoice}
   <aside aria-label="Sign-in">
     <Notice tone="warn" role="status">
       <div class="toolbar">
-        <p>The link has replaced the key that this browser used.</p>
-        <Button onclick={props.onrestore}>Use the earlier key again</Button>
+        <p>Only this tab uses the key of the link, until you close it.</p>
+        <Button onclick={() => props.onkeychoice?.('earlier')}>Use the earlier key again</Button>
+        <Button onclick={() => props.onkeychoice?.('link')}>Use this key in all tabs</Button>
       </div>
     </Notice>
   </aside>

@@ -29,7 +29,8 @@ export interface Auth<S> {
   readonly state: Source<AuthState<S>>;
   /** A promise is a session key that is being requested; if it rejects, its problem is shown. */
   signIn(key: string | Promise<string>): void;
-  signOut(): void;
+  /** Switches to the stored key, which another tab may have changed. */
+  follow(): void;
 }
 
 /** @param given a key from the URL, which takes precedence over the stored one */
@@ -93,9 +94,11 @@ export function createAuth<S extends AuthSession>(options: {
   return {
     state,
     signIn,
-    signOut() {
-      keys.clear();
-      endSession(null);
+    follow() {
+      const key = keys.read();
+      if (key === (session?.key ?? null)) return;
+      if (key === null) endSession(null);
+      else startSession(key, true);
     },
   };
 }

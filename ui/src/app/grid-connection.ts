@@ -21,6 +21,7 @@ export interface Session {
   readonly jobs: KeyedList<JobSummary>;
   /** Loaded only while `view` has a subscriber. On a large grid, prefer the cluster map (live/cluster-map.ts). */
   readonly devices: LiveView<ListView<DeviceSummary>>;
+  readonly isClosed: boolean;
   close(): void;
 }
 
@@ -61,6 +62,7 @@ export function openSession(options: { key: string; base: string; timing: Timing
     compare: newestFirst,
   });
   const devices = onDemand(timing, { phase: 'loading', rows: [], problem: null, hasMore: false }, () => watchDevices(socket, timing));
+  let isClosed = false;
   return {
     key,
     timing,
@@ -69,7 +71,11 @@ export function openSession(options: { key: string; base: string; timing: Timing
     identity: whoami.identity,
     jobs,
     devices,
+    get isClosed() {
+      return isClosed;
+    },
     close() {
+      isClosed = true;
       whoami.close();
       jobs.close();
       devices.close();

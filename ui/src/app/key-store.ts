@@ -1,19 +1,31 @@
 import type { Storage } from './storage.ts';
 
-/** The API key with which this browser is signed in. */
+/** The API key with which this browser is signed in. All tabs share it, except one that has a key of its own. */
 export interface KeyStore {
   read(): string | null;
+  /** The key of the other tabs. */
+  shared(): string | null;
+  /** Saves the key for all tabs, unless it is this tab's own. */
   save(key: string): void;
+  /** Gives this tab a key of its own. With null, it uses the shared one again. */
+  setOwn(key: string | null): void;
+  /** Removes the key that `read` returns. */
   clear(): void;
 }
 
-const STORAGE_KEY = 'corpgrid.key';
+export const KEY_ITEM = 'corpgrid.key';
 
-export function createKeyStore(storage: Storage): KeyStore {
+export function createKeyStore(browser: Storage, tab: Storage): KeyStore {
   return {
-    read: () => storage.getItem(STORAGE_KEY),
-    save: (key) => storage.setItem(STORAGE_KEY, key),
-    clear: () => storage.removeItem(STORAGE_KEY),
+    read: () => tab.getItem(KEY_ITEM) ?? browser.getItem(KEY_ITEM),
+    shared: () => browser.getItem(KEY_ITEM),
+    save(key) {
+      if (tab.getItem(KEY_ITEM) === key) return;
+      tab.removeItem(KEY_ITEM);
+      browser.setItem(KEY_ITEM, key);
+    },
+    setOwn: (key) => (key === null ? tab.removeItem(KEY_ITEM) : tab.setItem(KEY_ITEM, key)),
+    clear: () => (tab.getItem(KEY_ITEM) === null ? browser : tab).removeItem(KEY_ITEM),
   };
 }
 

@@ -1,7 +1,8 @@
-import type { SignInMethods } from '#contract/api/access.ts';
+import type { Identity, SignInMethods } from '#contract/api/access.ts';
 import { CLI_SECRET, CLI_SIGN_IN_PATH, type CliApproved, cliSignInLink } from '#contract/api/cli-sign-in.ts';
+import { personName } from '#contract/api/person.ts';
 import { signInRoutes } from '#sdk/client/api/sign-in.ts';
-import { requestInit } from '#sdk/client/api/transport.ts';
+import { type ApiRequest, callWith, requestInit } from '#sdk/client/api/transport.ts';
 
 import type { Fetch } from '../live/grid-http.ts';
 import { asProblem, GridProblem, UNREACHABLE } from '../live/problem.ts';
@@ -21,7 +22,7 @@ export interface CliStep {
   readonly approval?: Promise<CliApproved>;
 }
 
-/** The ways to get a session key. All methods except `methods` and `end` reject with GridProblem. */
+/** The ways to get a session key. The methods that return a key or a URL reject with GridProblem. */
 export interface SignIn {
   methods(): Promise<SignInMethods>;
   /** Redeems the code of a sign-in link. */
@@ -34,20 +35,22 @@ export interface SignIn {
   cliStep(address: Address): CliStep | null;
   /** Null if this address is not the provider's redirect. */
   finishOidc(address: { readonly pathname: string; readonly search: string }): { returnTo: string; key: Promise<string> } | null;
-  /** Revokes the key if it is a session's. */
+  /** Whether `stored` is still valid, and `key` is not of the same person and role. True if the grid cannot tell. */
+  isAnother(stored: string, key: string): Promise<boolean>;
+  /** Revokes the key if it is a browser's session. Any other key, also that of `login --sso`, may be in use elsewhere. */
   end(key: string): Promise<void>;
 }
 
 /** @param storage of this tab; it holds the PKCE verifier while the browser is at the provider */
 export function createSignIn({ fetch, storage }: { readonly fetch: Fetch; readonly storage: Storage }): SignIn {
-  const routesOf = (key?: string) =>
-    signInRoutes(async (request) => {
-      const response = await fetch(request.path, requestInit(request, key)).catch(() => null);
-      const result: unknown = await response?.json().catch(() => null);
-      if (response?.ok !== true || result === null) throw new GridProblem(asProblem(result, UNREACHABLE));
-      return result;
-    });
-  const routes = routesOf();
+  const sendWith = (key?: string) => async (request: ApiRequest) => {
+    const response = await fetch(request.path, requestInit(request, key)).catch(() => null);
+    const result: unknown = await response?.json().catch(() => null);
+    if (response?.ok !== true || result === null) throw new GridProblem(asProblem(result, UNREACHABLE));
+    return result;
+  };
+  const routes = signInRoutes(sendWith());
+  const whoami = (key: string): Promise<Identity> => callWith(sendWith(key))('GET /api/whoami');
 
   async function start(then: { readonly returnTo: string; readonly request?: string }): Promise<string> {
     const { url, verifier } = await routes.startOidc();
@@ -90,11 +93,16 @@ export function createSignIn({ fetch, storage }: { readonly fetch: Fetch; readon
       // A path that begins with two slashes would name another host.
       return { returnTo: returnTo.replace(/^\/+/, '/'), key: routes.finishOidc(search, verifier).then(({ key }) => key) };
     },
-    async end(key) {
-      // The browser forgets the key in any case, and a session expires by itself.
-      await routesOf(key)
-        .signOut()
-        .catch(() => {});
+    async isAnother(stored, key) {
+      const personOf = ({ tenant, name, role }: Identity): string => JSON.stringify([tenant, personName(name), role]);
+      const nobody = (error: unknown): string | null => (asProblem(error, UNREACHABLE).code === 'UNAUTHENTICATED' ? null : '');
+      const [before, after] = await Promise.all([stored, key].map((each) => whoami(each).then(personOf, nobody)));
+      return before !== null && (before === '' || before !== after);
     },
+    // The browser forgets the key in any case, and a session expires by itself.
+    end: (key) =>
+      whoami(key)
+        .then(async ({ session, cli }) => void (session && !cli && (await signInRoutes(sendWith(key)).signOut())))
+        .catch(() => {}),
   };
 }

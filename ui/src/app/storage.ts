@@ -1,7 +1,19 @@
+export const CONVERSATIONS_ITEM = 'corpgrid.conversations.';
+
 export interface Storage {
   getItem(name: string): string | null;
   setItem(name: string, value: string): void;
   removeItem(name: string): void;
+}
+
+/** Removes what a user has entered: the playground's conversations, and all that this tab stores. */
+export function clearUserData(): void {
+  try {
+    sessionStorage.clear();
+    for (const name of Object.keys(localStorage)) if (name.startsWith(CONVERSATIONS_ITEM)) localStorage.removeItem(name);
+  } catch {
+    // A browser that blocks storage has stored nothing.
+  }
 }
 
 /** Storage that never throws. If the browser blocks it or it is full, values last as long as the page. */

@@ -1,3 +1,7 @@
+<script lang="ts" module>
+  let lastPressed: string | null = null;
+</script>
+
 <script lang="ts">
   import type { Snippet } from 'svelte';
   import type { HTMLButtonAttributes } from 'svelte/elements';
@@ -6,7 +10,13 @@
   const { look = 'line', busy = false, onclick, children, ...rest }: Props = $props();
 
   /** A busy button ignores clicks but keeps the focus, which a disabled one would lose. */
-  const press: typeof onclick = (event) => (busy ? event.preventDefault() : onclick?.(event));
+  const press: typeof onclick = (event) => {
+    const label = event.currentTarget.textContent;
+    // The first click of a double click may have put another button here, such as Stop in place of Send.
+    if (busy || (event.detail > 1 && label !== lastPressed)) return event.preventDefault();
+    lastPressed = label;
+    onclick?.(event);
+  };
 </script>
 
 <button type="button" class={look} aria-busy={busy} aria-disabled={busy} onclick={press} {...rest}>{@render children()}</button>
@@ -19,6 +29,9 @@
     border-radius: var(--r-2);
     font-weight: 520;
     white-space: nowrap;
+    max-width: 100%;
+    overflow-x: clip;
+    text-overflow: ellipsis;
     transition: background-color 120ms var(--ease), border-color 120ms var(--ease);
   }
   button:hover:not(:disabled, [aria-disabled='true']) {

@@ -3,6 +3,7 @@
 
   import { Action } from './action.svelte.ts';
   import Button from './Button.svelte';
+  import { fieldOfProblem, problemInForm } from './form/problem-in-form.ts';
   import Problem from './Problem.svelte';
 
   /** Fields and a submit button. If `onsubmit` fails, the form shows the error and its fix, and the fields keep their values. */
@@ -17,16 +18,14 @@
   }
   const { submit, look = 'solid', onsubmit, oncancel, cancel = 'Cancel', children }: Props = $props();
   const action = new Action();
-  let form: HTMLFormElement;
+  let form = $state<HTMLFormElement>();
 
   async function send(event: SubmitEvent): Promise<void> {
     event.preventDefault();
     if (await action.run(onsubmit)) return;
-    // The error's path, such as `models[0]`, begins with the name of a field.
-    const field = form?.elements.namedItem(action.problem?.path?.split(/[.[]/)[0] ?? '');
-    if (!(field instanceof HTMLElement)) return;
-    field.closest('details')?.setAttribute('open', '');
-    field.focus();
+    const field = form && action.problem && fieldOfProblem(form, action.problem);
+    field?.closest('details')?.setAttribute('open', '');
+    field?.focus();
   }
   function leave(): void {
     action.clear();
@@ -36,7 +35,7 @@
 
 <form class="stack" bind:this={form} onsubmit={send}>
   {@render children()}
-  {#if action.problem}<Problem problem={action.problem} />{/if}
+  {#if form && action.problem}<Problem problem={problemInForm(form, action.problem)} />{/if}
   <div class="flow">
     {#if oncancel}<Button onclick={leave}>{cancel}</Button>{/if}
     <Button type="submit" {look} busy={action.busy}>{submit}</Button>

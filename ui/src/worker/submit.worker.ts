@@ -26,7 +26,7 @@ export type JobRequest =
   | { readonly command: readonly string[]; readonly flags: JobFlags; readonly earlier?: Earlier }
   | { readonly jobFile: string };
 
-export type ScheduleRequest = Omit<NewSchedule, 'jobs' | 'timeZone'> & { name: string; timeZone: string };
+export type ScheduleRequest = Omit<NewSchedule, 'jobs' | 'timeZone'> & { name: string; timeZone: string; tenant?: string };
 
 export interface PackSummary {
   readonly warnings: readonly string[];
@@ -53,7 +53,10 @@ const submitter = {
       mountFiles(files);
       let comparison: Comparison | undefined;
       const earlier = 'jobFile' in request ? undefined : request.earlier;
-      const fetchInput = (sha256: string, range?: string): Promise<Response> => httpOf(key).jobInput(earlier?.id ?? '', sha256, range);
+      const fetchInput = (sha256: string, range?: string): Promise<Response> =>
+        earlier?.schedule
+          ? httpOf(key).scheduledInput(earlier.schedule, sha256, range)
+          : httpOf(key).jobInput(earlier?.id ?? '', sha256, range);
       if ('jobFile' in request) packed = await packJobs(request.jobFile, randomId, {}, { onProgress: onStep, isScheduled });
       else {
         const { job } = jobOfFlags(request.command, request.flags, FORM_LABELS);

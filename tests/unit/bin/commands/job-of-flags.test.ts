@@ -97,7 +97,7 @@ describe('the flags of `corpgrid run`', () => {
     ['--cpus', { cpus: '0' }, 'is not a number of cores'],
     ['--priority', { priority: '101' }, 'from -100 to 100'],
     ['--checkpoint-signal', { checkpointSignal: 'KILL' }, 'cannot ask for a checkpoint'],
-    ['--name', { name: '' }, 'Too small'],
+    ['--name', { name: '' }, 'must have at least 1 character'],
   ])('are named in errors: %s of %j', (flag, options, message) => {
     expect(() => jobOfFlags(['true'], options)).toThrow(
       expect.objectContaining({ path: flag, message: expect.stringContaining(message) as string }),

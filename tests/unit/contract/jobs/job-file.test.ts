@@ -88,13 +88,13 @@ describe('a job file', () => {
 
   it.each<[string, unknown]>([
     ['version: expected 1, the only version of job files', { ...LEAST, version: 2 }],
-    ['name: Too small: expected string to have >=1 characters', { ...LEAST, name: '' }],
+    ['name: must have at least 1 character', { ...LEAST, name: '' }],
     ['module: is missing: name the file to run, or give a command in `run`', { ...LEAST, module: undefined }],
     ['module: expected a path, relative to the job file', { ...LEAST, module: '' }],
     ['unknown field modul (did you mean module?)', { ...LEAST, modul: './b.wasm' }],
     [`shards: ${FORMS}`, { ...LEAST, shards: {} }],
     [`shards: ${FORMS}`, { ...LEAST, shards: { count: 1, files: { root: '.' } } }],
-    ['shards.count: Too small: expected number to be >=1', { ...LEAST, shards: { count: 0 } }],
+    ['shards.count: must be at least 1', { ...LEAST, shards: { count: 0 } }],
     ['shards.files: unknown field shardKib (did you mean shardKiB?)', { ...LEAST, shards: { files: { root: '.', shardKib: 3 } } }],
     ['limits: unknown field memory (did you mean memoryMiB?)', { ...LEAST, limits: { memory: 512 } }],
     [
@@ -117,7 +117,7 @@ describe('a job file', () => {
     ],
     ['shards.array: the range 9-1 ends before it starts', { ...COMMAND, shards: { array: '9-1' } }],
     ['outputs[0]: expected a path inside the working directory, unless the job has --capture', { ...COMMAND, outputs: '../*' }],
-    ['quorum: Too big: expected number to be <=9', { ...LEAST, quorum: 10 }],
+    ['quorum: must be at most 9', { ...LEAST, quorum: 10 }],
     ['trust: replaces quorum: remove one of the two', { ...LEAST, quorum: 2, trust: { maxError: 0.001 } }],
     ['kernel: is missing: give the launch settings, as in `kernel: { workgroups: [64], outputBytes: 4096 }`', { ...LEAST, kind: 'kernel' }],
     ['kernel: requires `kind: kernel`: set that kind, or leave it out', { ...LEAST, kernel: LAUNCH }],
@@ -142,10 +142,10 @@ describe('a job file', () => {
     ['shards.grid.rate: expected at least one value', { ...LEAST, shards: { grid: { rate: [] } } }],
     ['shards.grid.shard: {shard} is reserved: rename the parameter', { ...LEAST, shards: { grid: { shard: [1] } } }],
     ['needs: Invalid input: expected array, received string', { ...LEAST, needs: 'other' }],
-    ['deadlineSeconds: Too small: expected number to be >=1', { ...LEAST, deadlineSeconds: 0 }],
-    ['retry.pauseSeconds: Too big: expected number to be <=3600', { ...LEAST, retry: { pauseSeconds: 4_000 } }],
+    ['deadlineSeconds: must be at least 1', { ...LEAST, deadlineSeconds: 0 }],
+    ['retry.pauseSeconds: must be at most 3600', { ...LEAST, retry: { pauseSeconds: 4_000 } }],
     ['resources.sandbox: Invalid option: expected one of "weak"|"limited"|"strong"', { ...LEAST, resources: { sandbox: 'best' } }],
-    ['constraints.sites: Too small: expected array to have >=1 items', { ...LEAST, constraints: { sites: [] } }],
+    ['constraints.sites: must have at least 1 item', { ...LEAST, constraints: { sites: [] } }],
     ['Invalid input: expected object, received null', null],
   ])('is refused with the cause: %s', (message, file) => {
     expect(complaint(file)).toBe(message);

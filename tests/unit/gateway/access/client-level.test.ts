@@ -50,6 +50,8 @@ it('a request without a level can use exactly the routes of the manual and of th
   // Programs rely on each route that a release has documented, so only new routes may be added here.
   expect((await routesOpenTo(LEVEL)).filter((route) => !open.includes(route))).toEqual([
     'POST /api/jobs/{id}/publish',
+    'GET /api/schedules/{name}/job',
+    'GET /api/schedules/{name}/input',
     'GET /api/deployments/{name}/options',
   ]);
 });

@@ -197,7 +197,7 @@ describe('a packing error', () => {
     const error = await refusal(file);
     expect(error.path).toBeUndefined();
     expect(error.message).toBe(
-      'unknown field modul (did you mean module?)\n  priority: Too big: expected number to be <=100\n  module: is missing: name the file to run, or give a command in `run`',
+      'unknown field modul (did you mean module?)\n  priority: must be at most 100\n  module: is missing: name the file to run, or give a command in `run`',
     );
   });
 

@@ -4,6 +4,7 @@ import type { ProblemJson } from '#contract/api/live.ts';
 
 import { createAuth } from '../../../../ui/src/app/auth.ts';
 import { createKeyStore, keyFromFragment, type KeyStore } from '../../../../ui/src/app/key-store.ts';
+import { createSignIn } from '../../../../ui/src/app/sign-in.ts';
 import { tolerantStorage } from '../../../../ui/src/app/storage.ts';
 import { createThemes } from '../../../../ui/src/app/theme.ts';
 import type { Connection } from '../../../../ui/src/live/grid-socket.ts';
@@ -42,28 +43,28 @@ describe('createAuth', () => {
   }
 
   it('shows why a sign-in link failed, unless the browser is signed in already', async () => {
-    const fresh = authWith(createKeyStore(memoryStorage()), Promise.reject(REFUSAL));
-    const signedIn = authWith(createKeyStore(memoryStorage({ 'corpgrid.key': 'stored' })), Promise.reject(REFUSAL));
+    const fresh = authWith(createKeyStore(memoryStorage(), memoryStorage()), Promise.reject(REFUSAL));
+    const signedIn = authWith(createKeyStore(memoryStorage({ 'corpgrid.key': 'stored' }), memoryStorage()), Promise.reject(REFUSAL));
     expect(fresh.phase()).toBe('verifying');
     await expect.poll(() => fresh.auth.state.get()).toEqual({ phase: 'signed-out', problem: REFUSAL });
     expect([signedIn.phase(), signedIn.last().key]).toEqual(['signed-in', 'stored']);
   });
 
   it('shows the sign-in page when there is no key', () => {
-    const { phase, opened } = authWith(createKeyStore(memoryStorage()));
+    const { phase, opened } = authWith(createKeyStore(memoryStorage(), memoryStorage()));
     expect(phase()).toBe('signed-out');
     expect(opened).toEqual([]);
   });
 
   it('accepts a stored key at once, even if the coordinator is unreachable', () => {
-    const { phase, last } = authWith(createKeyStore(memoryStorage({ 'corpgrid.key': 'stored' })));
+    const { phase, last } = authWith(createKeyStore(memoryStorage({ 'corpgrid.key': 'stored' }), memoryStorage()));
     expect(phase()).toBe('signed-in');
     last().connection.set({ phase: 'connecting', problem: { code: 'UNREACHABLE', message: 'unreachable' } });
     expect(phase()).toBe('signed-in');
   });
 
   it('stores a new key only after the coordinator has accepted it', () => {
-    const keys = createKeyStore(memoryStorage());
+    const keys = createKeyStore(memoryStorage(), memoryStorage());
     const { auth, phase, last } = authWith(keys);
     auth.signIn('new');
     expect(phase()).toBe('verifying');
@@ -74,7 +75,7 @@ describe('createAuth', () => {
   });
 
   it('shows the coordinator’s error when it refuses a new key', () => {
-    const { auth, last } = authWith(createKeyStore(memoryStorage()));
+    const { auth, last } = authWith(createKeyStore(memoryStorage(), memoryStorage()));
     auth.signIn('wrong');
     last().connection.set({ phase: 'refused', problem: REFUSAL });
     expect(auth.state.get()).toEqual({ phase: 'signed-out', problem: REFUSAL });
@@ -82,14 +83,14 @@ describe('createAuth', () => {
   });
 
   it('reports an unreachable coordinator when a new key cannot be checked', () => {
-    const { auth, last } = authWith(createKeyStore(memoryStorage()));
+    const { auth, last } = authWith(createKeyStore(memoryStorage(), memoryStorage()));
     auth.signIn('new');
     last().connection.set({ phase: 'connecting', problem: { code: 'UNREACHABLE', message: 'unreachable' } });
     expect(auth.state.get()).toMatchObject({ phase: 'signed-out', problem: { code: 'UNREACHABLE' } });
   });
 
   it('removes a stored key that was revoked', () => {
-    const keys = createKeyStore(memoryStorage({ 'corpgrid.key': 'stored' }));
+    const keys = createKeyStore(memoryStorage({ 'corpgrid.key': 'stored' }), memoryStorage());
     const { auth, last } = authWith(keys);
     last().connection.set({ phase: 'refused', problem: REFUSAL });
     expect(auth.state.get()).toEqual({ phase: 'signed-out', problem: REFUSAL });
@@ -97,7 +98,7 @@ describe('createAuth', () => {
   });
 
   it('prefers the key in the URL, and keeps the stored one if it is refused', () => {
-    const keys = createKeyStore(memoryStorage({ 'corpgrid.key': 'stored' }));
+    const keys = createKeyStore(memoryStorage({ 'corpgrid.key': 'stored' }), memoryStorage());
     const { phase, last } = authWith(keys, 'given');
     expect(last().key).toBe('given');
     expect(phase()).toBe('verifying');
@@ -105,17 +106,21 @@ describe('createAuth', () => {
     expect(keys.read()).toBe('stored');
   });
 
-  it('signs out: the key is gone and the connection closed', () => {
-    const keys = createKeyStore(memoryStorage({ 'corpgrid.key': 'stored' }));
+  it('follows another tab that signs in or out', () => {
+    const keys = createKeyStore(memoryStorage({ 'corpgrid.key': 'stored' }), memoryStorage());
     const { auth, phase, last } = authWith(keys);
-    auth.signOut();
+    keys.save('other');
+    auth.follow();
+    expect([phase(), last().key]).toEqual(['signed-in', 'other']);
+    keys.clear();
+    auth.follow();
     expect(phase()).toBe('signed-out');
     expect(keys.read()).toBeNull();
     expect(last().closed).toBe(true);
   });
 
   it('ignores a session that it has closed', () => {
-    const { auth, opened, phase } = authWith(createKeyStore(memoryStorage()));
+    const { auth, opened, phase } = authWith(createKeyStore(memoryStorage(), memoryStorage()));
     auth.signIn('one');
     auth.signIn('two');
     opened[0]?.connection.set({ phase: 'refused', problem: REFUSAL });
@@ -123,10 +128,24 @@ describe('createAuth', () => {
   });
 });
 
+it.each([
+  [{ session: true }, ['/api/whoami', '/api/sign-out']],
+  [{ session: true, cli: true }, ['/api/whoami']],
+  [{}, ['/api/whoami']],
+])('signing out revokes only a browser’s session: %o', async (identity, expected) => {
+  const paths: string[] = [];
+  const fetch = async (path: string): Promise<Response> => (paths.push(path), Response.json(identity));
+  await createSignIn({ fetch, storage: memoryStorage() }).end('key');
+  expect(paths).toEqual(expected);
+});
+
 describe('key store', () => {
   it('works without storage for as long as the page lives', () => {
     const blocked = { getItem: () => thrown(), setItem: () => thrown(), removeItem: () => thrown() };
-    const keys = createKeyStore(tolerantStorage(() => blocked));
+    const keys = createKeyStore(
+      tolerantStorage(() => blocked),
+      tolerantStorage(() => blocked),
+    );
     keys.save('here');
     expect(keys.read()).toBe('here');
     keys.clear();

@@ -2,6 +2,7 @@ import * as fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 
 import { ago, bytes, clock, count, counted, DASH, duration, numberWord, percent, shortHash } from '../../../../ui/src/parts/format.ts';
+import { inUnit } from '../../../../ui/src/parts/form/in-unit.ts';
 import { sentenceParts } from '../../../../ui/src/parts/sentence.ts';
 import { glyphOfJob } from '../../../../ui/src/parts/state-glyphs.ts';
 import { windowRows } from '../../../../ui/src/parts/window-rows.ts';
@@ -79,7 +80,23 @@ describe('format', () => {
   });
 });
 
+describe('inUnit', () => {
+  it('shows a stored amount as it was typed, and never as another amount', () => {
+    for (const unit of [1_024, 3_600, 2 ** 30]) {
+      for (const typed of [0, 0.005, 0.3, 1.25, 500]) expect(inUnit(Math.round(typed * unit), unit)).toBe(typed);
+      for (const amount of [1, 59, 1_000_001, 2 ** 40 + 1]) expect(Math.round(inUnit(amount, unit) * unit)).toBe(amount);
+    }
+  });
+});
+
 describe('sentenceParts', () => {
+  it.each(['finance has no pool', 'gpt-4 is not loaded', 'a.txt is missing', 'no-gpu does not fit', 'train.py: it failed'])(
+    'does not capitalise the name in “%s”',
+    (text) => {
+      expect(sentenceParts(text)).toEqual([{ text: `${text}.`, code: false }]);
+    },
+  );
+
   it('makes a sentence of a message and finds its code', () => {
     expect(sentenceParts('`corpgrid keys create` makes a new one')).toEqual([
       { text: 'corpgrid keys create', code: true },

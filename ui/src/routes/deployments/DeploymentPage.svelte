@@ -9,13 +9,16 @@
   import { bytes, count, counted, duration } from '../../parts/format.ts';
   import Notice from '../../parts/Notice.svelte';
   import ReadState from '../../parts/ReadState.svelte';
+  import Section from '../../parts/Section.svelte';
   import Sentence from '../../parts/Sentence.svelte';
   import Tabs from '../../parts/Tabs.svelte';
   import { useDeployment } from './addresses.ts';
   import DeploymentLog from './DeploymentLog.svelte';
   import EntityTable from './EntityTable.svelte';
   import LimitsButton from './LimitsButton.svelte';
+  import SendButton from './SendButton.svelte';
   import SetAsideTable from './SetAsideTable.svelte';
+  import TextBlock from './TextBlock.svelte';
   import VersionTable from './VersionTable.svelte';
 
   const { deployment: name }: { deployment: string } = $props();
@@ -34,6 +37,7 @@
   const isReadable = $derived(may('GET /api/deployments/:name/entities', polled.value?.owner));
   const setAside = usePolled(http.setAside, () => (isReadable && polled.value?.setAside ? [at] : null));
   let confirm: Confirm;
+  let reply = $state<string | null>(null);
 
   function refresh(): void {
     polled.refresh();
@@ -47,8 +51,15 @@
       <p class="trail"><a href="/deployments">Deployments</a>{#if polled.value}&nbsp;/ {polled.value.tenant} / {polled.value.owner}{/if}</p>
       <h1 tabindex="-1">{name}</h1>
     </div>
-    {#if polled.value && may('DELETE /api/deployments/:name', polled.value.owner)}<div class="end">{#if may('PUT /api/deployments/:name/limits')}<LimitsButton {at} limits={polled.value.limits} onchange={refresh} />{/if}<Button onclick={() => confirm.open()}>Delete</Button></div>{/if}
+    {#if polled.value}
+      <div class="end">
+        {#if polled.value.kinds.length > 0 && may('POST /api/deployments/:name/:kind/:id')}<SendButton {at} kinds={polled.value.kinds} onreply={(text) => ((reply = text), refresh())} />{/if}
+        {#if may('PUT /api/deployments/:name/limits')}<LimitsButton {at} limits={polled.value.limits} onchange={refresh} />{/if}
+        {#if may('DELETE /api/deployments/:name', polled.value.owner)}<Button onclick={() => confirm.open()}>Delete</Button>{/if}
+      </div>
+    {/if}
   </header>
+  {#if reply !== null}<Section title="Reply"><TextBlock text={reply} /></Section>{/if}
   {#if polled.problem || polled.value === null}
     <ReadState {polled} what="deployment" verb="is" rows={6} />
   {:else}

@@ -2,7 +2,6 @@
   import { useMay, useNow, useRouter, useSession } from '../../app/context.ts';
   import { deploymentHref, deviceHref } from '../../app/links.ts';
   import { usePolled } from '../../app/polled.svelte.ts';
-  import { asProblem, GridProblem, UNREACHABLE } from '../../live/problem.ts';
   import Button from '../../parts/Button.svelte';
   import Confirm from '../../parts/Confirm.svelte';
   import { bytes, clock, count, counted, DASH, duration } from '../../parts/format.ts';
@@ -10,9 +9,9 @@
   import Section from '../../parts/Section.svelte';
   import Column from '../../parts/table/Column.svelte';
   import DataTable from '../../parts/table/DataTable.svelte';
-  import TextField from '../../parts/TextField.svelte';
   import { useDeployment } from './addresses.ts';
   import DeploymentLog from './DeploymentLog.svelte';
+  import SendButton from './SendButton.svelte';
   import SetAsideTable from './SetAsideTable.svelte';
   import TextBlock from './TextBlock.svelte';
   import { useWatchedState } from './watched-state.svelte.ts';
@@ -26,27 +25,10 @@
   const address = useDeployment(() => name);
   const at = $derived(address.current);
   const polled = usePolled(http.entity, () => [at, { kind, id }], 2_000);
+  const deployment = usePolled(http.deployment, () => [at], 30_000);
   const watched = useWatchedState(() => [at, { kind, id }]);
   let confirm: Confirm;
-  let sendDialog: Confirm;
-  const draft = $state({ message: '', payload: '' });
   let reply = $state<string | null>(null);
-
-  function payload(): unknown {
-    try {
-      return draft.payload.trim() === '' ? undefined : JSON.parse(draft.payload);
-    } catch {
-      throw new GridProblem({ code: 'BAD_REQUEST', message: 'the payload is not valid JSON', fix: 'put texts and keys in double quotes' });
-    }
-  }
-
-  async function send(): Promise<void> {
-    reply = null;
-    const call = { message: draft.message.trim(), payload: payload() };
-    const [outcome] = (await http.callEntity(at, { kind, id }, { calls: [call], timeoutMs: 30_000 })).outcomes;
-    if (outcome?.error) throw new GridProblem(asProblem(outcome.error, UNREACHABLE));
-    reply = outcome ? JSON.stringify(outcome.reply ?? null, null, 2) : 'There is no reply yet. The message stays in the mailbox.';
-  }
 
   /** A state that was cut, or cannot be shown, is not JSON. */
   function indented(state: string): string {
@@ -64,7 +46,7 @@
       <p class="trail"><a href="/deployments">Deployments</a> / <a href={deploymentHref(at)}>{name}</a> / {kind}</p>
       <h1 tabindex="-1">{id}</h1>
     </div>
-    {#if polled.value && may('DELETE /api/deployments/:name/entities/:kind/:id')}<div class="end"><Button onclick={() => sendDialog.open()}>Send a message</Button><Button onclick={() => confirm.open()}>Delete</Button></div>{/if}
+    {#if polled.value && may('DELETE /api/deployments/:name/entities/:kind/:id')}<div class="end">{#if deployment.value}<SendButton {at} kinds={deployment.value.kinds} entity={{ kind: polled.value.kind, id }} onreply={(text) => (reply = text)} />{/if}<Button onclick={() => confirm.open()}>Delete</Button></div>{/if}
   </header>
   {#if reply !== null}<Section title="Reply"><TextBlock text={reply} /></Section>{/if}
   {#if polled.problem || polled.value === null}
@@ -115,10 +97,6 @@
     <Section title="Log"><DeploymentLog {at} entity={{ kind: polled.value.kind, id }} /></Section>
   {/if}
 </div>
-<Confirm bind:this={sendDialog} title="Send a message to this entity" confirm="Send" look="solid" onconfirm={send}>
-  <TextField label="Message" hint="The name of a handler." required bind:value={draft.message} />
-  <TextField label="Payload" hint="Optional. JSON, such as &quot;text&quot; with its quotes." rows={4} bind:value={draft.payload} />
-</Confirm>
 <Confirm bind:this={confirm} title="Delete this entity?" confirm="Delete the entity" onconfirm={() => http.deleteEntity(at, { kind, id }).then(() => router.go(deploymentHref(at)))}>
   <p>Its state, messages and timers are deleted. Its next message starts it without a state.</p>
 </Confirm>

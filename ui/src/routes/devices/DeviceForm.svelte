@@ -6,28 +6,24 @@
   import { useSession } from '../../app/context.ts';
   import { usePolled } from '../../app/polled.svelte.ts';
   import CheckField from '../../parts/CheckField.svelte';
+  import { edited } from '../../parts/form/edited.ts';
   import Form from '../../parts/Form.svelte';
   import { namesOf } from '../../parts/name-list.ts';
   import TextField from '../../parts/TextField.svelte';
 
-  /** Edits a device's name, pools, trust and role as a builder. It sends only the edited fields, so that it undoes no other admin's change. */
+  /** Edits a device's name, pools, trust and role as a builder. */
   const { device, onsaved, onclose }: { device: DeviceSummary; onsaved: (device: DeviceSummary) => void; onclose: () => void } = $props();
   const { http } = useSession();
 
-  const before = untrack(() => ({ name: device.name, pools: device.pools?.join(', ') ?? '', trusted: device.trusted === true }));
-  const draft = $state({ ...before });
+  const before = untrack(() => ({ name: device.name, pools: device.pools ?? [], trusted: device.trusted === true }));
+  const draft = $state({ ...before, pools: before.pools.join(', ') });
   const builders = usePolled(http.builders, () => []);
-  const wasBuilder = $derived(builders.value?.some(({ id }) => id === device.id) === true);
-  let isBuilder = $derived(wasBuilder);
+  /** Undefined until the user changes it. */
+  let builder = $state<boolean>();
 
   async function save(): Promise<void> {
-    const change = {
-      ...(draft.name !== before.name && { name: draft.name.trim() }),
-      ...(draft.pools !== before.pools && { pools: namesOf(draft.pools) }),
-      ...(draft.trusted !== before.trusted && { trusted: draft.trusted }),
-    };
-    if (isBuilder !== wasBuilder) await (isBuilder ? http.addBuilder : http.removeBuilder)(device.id);
-    onsaved(await http.changeDevice(device.id, change));
+    const change = edited(before, { ...draft, name: draft.name.trim(), pools: namesOf(draft.pools) });
+    onsaved(await http.changeDevice(device.id, { ...change, builder }));
     onclose();
   }
 </script>
@@ -36,5 +32,5 @@
   <TextField label="Name" name="name" required maxlength={120} bind:value={draft.name} />
   <TextField label="Pools" name="pools" hint="Separated by commas. In no pool, it gets the work of every tenant that is bound to none." bind:value={draft.pools} />
   <CheckField label="Trust this device" name="trusted" hint="It decides results alone, and can receive the secrets of every tenant whose jobs it may run." bind:checked={draft.trusted} />
-  {#if builders.value}<CheckField label="Build environments" hint="It installs the packages and images that the jobs of all tenants ask for." bind:checked={isBuilder} />{/if}
+  {#if builders.value}<CheckField label="Build environments" hint="It installs the packages and images that the jobs of all tenants ask for." bind:checked={() => builder ?? builders.value?.some(({ id }) => id === device.id) === true, (isOn) => (builder = isOn)} />{/if}
 </Form>

@@ -7,6 +7,7 @@
 
   import { Quantization } from '#contract/inference/quantization.ts';
   import { useSession } from '../../app/context.ts';
+  import { keepDraft } from '../../app/keep-draft.ts';
   import { Action } from '../../parts/action.svelte.ts';
   import Button from '../../parts/Button.svelte';
   import CheckField from '../../parts/CheckField.svelte';
@@ -37,6 +38,7 @@
   let withProjector = $state(true);
   let limits = $state({});
   let trial = $state(true);
+  keepDraft('pull', () => ({ source, name, contextSize, quantize, engine, sha256, base, withProjector, limits, trial }), (kept) => ({ source, name, contextSize, quantize, engine, sha256, base, withProjector, limits, trial } = kept));
   let last = $state.raw<{ readonly of: unknown; readonly preview: ModelPreview } | null>(null);
   let columns: HTMLElement;
   onMount(() => columns.querySelector('input')?.focus());
@@ -78,7 +80,7 @@
           <SelectField label="LoRA adapter for" name="base" options={[{ value: '', text: 'Not an adapter' }, ...bases.map((value) => ({ value, text: value }))]} bind:value={base} />
           <SelectField label="Engine for embeddings and reranking" name="engine" options={[{ value: '', text: 'Automatic' }, ...PullEngine.options.map((value) => ({ value, text: value }))]} bind:value={engine} />
           <DeviceLimitFields bind:limits />
-          <CheckField label="Download the repository's projector for images" bind:checked={withProjector} />
+          <CheckField label="Download the repository's projector for images" name="projector" bind:checked={withProjector} />
           <CheckField label="Try it on a device after the download" bind:checked={trial} />
         </Fold>
       </Form>

@@ -6,6 +6,7 @@
   import type { ModelReport } from '#contract/inference/models.ts';
 
   import { useMay, useSession } from '../../app/context.ts';
+  import { keepDraft } from '../../app/keep-draft.ts';
   import CheckField from '../../parts/CheckField.svelte';
   import Form from '../../parts/Form.svelte';
   import Notice from '../../parts/Notice.svelte';
@@ -22,6 +23,7 @@
   let saved = $state.raw(untrack(() => valuesOf(model)));
   let values = $state(untrack(() => valuesOf(model)));
   let hasSaved = $state(false);
+  keepDraft(`settings ${untrack(() => model.name)}`, () => ({ saved, values }), (kept) => ({ saved, values } = kept));
 
   const change = $derived(changeOf(saved, values));
   const isEdited = $derived(Object.keys(change).length > 0);

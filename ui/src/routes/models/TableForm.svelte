@@ -9,6 +9,7 @@
   import type { TableFlags } from '#sdk/client/batches/table-run.ts';
 
   import { useSession } from '../../app/context.ts';
+  import { keepDraft } from '../../app/keep-draft.ts';
   import { GridProblem } from '../../live/problem.ts';
   import Button from '../../parts/Button.svelte';
   import CheckField from '../../parts/CheckField.svelte';
@@ -42,6 +43,11 @@
   const [savedForm, savedQuestions] = ifPossible(() => JSON.parse(sessionStorage.getItem(untrack(() => draftName)) ?? '') as unknown[]) ?? [];
   Object.assign(form, savedForm, { isTable: false, areDocuments: false });
   Object.assign(questions, savedQuestions);
+  keepDraft(untrack(() => draftName), () => ({ files, form, questions }), (kept) => {
+    files = kept.files;
+    Object.assign(form, kept.form);
+    questions.splice(0, Infinity, ...kept.questions);
+  });
   const hasOptions = $derived(form.limit !== null || form.maxTokens !== null || form.schema !== '' || form.truncate || (kind === undefined && form.query !== ''));
   /** A result is shown only beside the settings that it was made with. */
   const settings = $derived(JSON.stringify([model, form, questions.filter(({ column, text, choices }) => column + text + choices !== '')]));

@@ -7,6 +7,7 @@
   import { SINGLE_UPLOAD_LIMIT } from '#contract/primitives.ts';
 
   import { useRouter, useSession } from '../../app/context.ts';
+  import { keepDraft } from '../../app/keep-draft.ts';
   import { modelHref } from '../../app/links.ts';
   import { GridProblem } from '../../live/problem.ts';
   import Command from '../../parts/Command.svelte';
@@ -27,6 +28,7 @@
   let files = $state.raw<readonly File[]>([]);
   let name = $state('');
   let limits = $state({});
+  const draft = keepDraft('upload', () => ({ name, limits }), (kept) => ({ name, limits } = kept));
   let step = $state<{ text: string; share?: number } | null>(null);
   let task: UploadTask<ModelUploader> | null = null;
   onDestroy(() => task?.close());
@@ -46,6 +48,7 @@
       step = { text: 'The coordinator is checking the model.' };
       if (file.size > SINGLE_UPLOAD_LIMIT) return onstarted(await http.joinModel({ name: checked, file, parts: [file], ...limits }));
       await http.addModel({ name: checked, file, ...limits });
+      draft.discard();
       router.go(modelHref(checked));
     } catch (failure) {
       if (!isCancellation(failure)) throw failure;

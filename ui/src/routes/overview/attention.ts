@@ -43,7 +43,7 @@ const DEVICE_PROBLEMS: Partial<Record<DeviceStatus, string>> = {
   'cannot write': 'Check the disk and the permissions of the state folder of the agent.',
   'does not wake': 'Check its power and cable, and enable wake-on-LAN in its firmware and network adapter.',
   outdated: 'Its agent has another version than the coordinator, and gets no work. The page of the device says how to update it.',
-  drained: 'A drained device can be switched off. It gets no work until it is undrained.',
+  drained: 'A drained device can be switched off. It gets no work until you choose “Resume work”.',
 };
 
 function deviceItems({ totals, cells }: GridState): AttentionItem[] {

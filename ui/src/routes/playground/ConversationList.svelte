@@ -34,7 +34,7 @@
 </Section>
 
 <Confirm bind:this={confirm} title="Delete {counted(saved.length, 'conversation')}?" confirm="Delete" onconfirm={() => onremove()}>
-  <p>They are stored only in this browser, and cannot be restored.</p>
+  <p>You can undo this until you leave the playground.</p>
 </Confirm>
 
 <style>

@@ -41,12 +41,13 @@
   const list = usePolled(() => listChatModels(http, may('GET /api/models')), () => []);
   onDestroy(clearOnReconnect(socket.connection, () => playground.view.get().problem, playground.clearProblem));
   onDestroy(() => {
-    playground.flush();
+    playground.close();
     verifier.close();
   });
 
   const conversation = $derived(view.current.conversation);
   const pending = $derived(view.current.pending);
+  const deletion = $derived(view.current.deletions.at(-1));
   const chosen = $derived(list.value?.find((model) => model.name === conversation.model));
   const options = $derived([
     ...(chosen === undefined && conversation.model !== '' ? [{ value: conversation.model, text: `${conversation.model} (not available)` }] : []),
@@ -104,8 +105,8 @@
     playground.open('');
     field?.focus();
   }
-  function undo(): void {
-    playground.undo();
+  function editLast(): void {
+    playground.editLast();
     field?.focus();
   }
 </script>
@@ -149,13 +150,18 @@
       {#if exchanges.length === 0 && conversation.model !== ''}
         <div class="greeting">
           <h2>{conversation.mode === 'chat' ? 'Chat with' : 'Continue a text with'} {conversation.model}</h2>
-          <p class="quiet">Your conversations are stored in this browser only.</p>
+          <p class="quiet">Your conversations are stored in this browser only. Signing out deletes them.</p>
         </div>
       {/if}
       <div class="composer stack">
         {#if view.current.problem}<Problem problem={view.current.problem} />{/if}
+        {#if deletion}
+          <Notice tone="note" role="status">
+            <div class="toolbar"><p>You have deleted the {deletion.what}.</p><Button onclick={playground.restore}>Undo</Button></div>
+          </Notice>
+        {/if}
         {#if view.current.isUnsaved}
-          <Notice tone="warn" role="status"><p>This conversation is too long to store, or the browser's storage is full. A reload loses its latest messages.</p></Notice>
+          <Notice tone="warn" role="status"><p>The browser's storage has no room for this conversation. Delete others, or a reload loses its latest messages.</p></Notice>
         {/if}
         {#if conversation.model !== ''}
           <form onsubmit={send}>
@@ -166,7 +172,7 @@
               {#if pending}
                 <Button onclick={playground.stop}>Stop</Button>
               {:else}
-                {#if conversation.exchanges.length > 0}<Button onclick={undo}>Edit last message</Button>{/if}
+                {#if conversation.exchanges.length > 0}<Button onclick={editLast}>Edit last message</Button>{/if}
                 <Button look="solid" type="submit">Send</Button>
               {/if}
             </div>
@@ -195,7 +201,7 @@
   </Modal>
 {/if}
 
-<svelte:window onpagehide={playground.flush} />
+<svelte:window onpagehide={playground.flush} onstorage={playground.sync} />
 
 <style>
   .page {

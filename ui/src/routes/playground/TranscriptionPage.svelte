@@ -7,6 +7,7 @@
   import { streamTranscription } from '#sdk/client/transcription-stream.ts';
 
   import { useMay, useSession } from '../../app/context.ts';
+  import { keepDraft } from '../../app/keep-draft.ts';
   import { usePolled } from '../../app/polled.svelte.ts';
   import { param } from '../../app/query-params.ts';
   import { useQuery } from '../../app/query.svelte.ts';
@@ -36,6 +37,7 @@
   const DOWNLOADS = [['Text', 'text', 'txt'], ['SRT', 'srt', 'srt'], ['VTT', 'vtt', 'vtt'], ['JSON', 'verbose_json', 'json']] as const;
 
   const settings = $state({ language: '', prompt: '', translate: false, partial: false });
+  keepDraft('transcription', () => settings, (kept) => Object.assign(settings, kept));
   let picker = $state<HTMLInputElement>();
   let file = $state.raw<File>();
   let progress = $state.raw<TranscriptionProgress | null>(null);

@@ -1,7 +1,6 @@
-import type { Storage } from '../../app/storage.ts';
+import { CONVERSATIONS_ITEM, type Storage } from '../../app/storage.ts';
 import { Conversation } from './conversation.ts';
 
-export const MAX_CONVERSATIONS = 50;
 /** The maximum length of the JSON of one identity's conversations. Browsers allow about five million characters per origin. */
 export const MAX_STORED_CHARACTERS = 1_000_000;
 
@@ -9,10 +8,9 @@ export const MAX_STORED_CHARACTERS = 1_000_000;
 export interface ConversationStore {
   /** The most recently changed first. */
   list(): Conversation[];
-  /** Drops the oldest conversations to stay within the limits. False if this one is too large, or the storage refuses it. */
+  /** False if there is no room for it. No other conversation is dropped. */
   save(conversation: Conversation): boolean;
   remove(id: string): void;
-  clear(): void;
 }
 
 /**
@@ -23,7 +21,7 @@ export function createConversationStore(
   storage: () => Storage,
   owner: { readonly tenant: string; readonly name: string },
 ): ConversationStore {
-  const key = `corpgrid.conversations.${JSON.stringify([owner.tenant, owner.name])}`;
+  const key = `${CONVERSATIONS_ITEM}${JSON.stringify([owner.tenant, owner.name])}`;
 
   function list(): Conversation[] {
     try {
@@ -34,15 +32,12 @@ export function createConversationStore(
     }
   }
 
-  /** Writes as many from the start of the list as fit, and returns false if not even the first does. */
   function write(conversations: readonly Conversation[]): boolean {
-    let characters = 1;
-    const texts = conversations.slice(0, MAX_CONVERSATIONS).map((one) => JSON.stringify(one));
-    const fitting = texts.filter((text) => (characters += text.length + 1) <= MAX_STORED_CHARACTERS);
-    if (fitting.length === 0 && conversations.length > 0) return false;
+    const text = JSON.stringify(conversations);
+    if (text.length > MAX_STORED_CHARACTERS) return false;
     try {
-      if (fitting.length === 0) storage().removeItem(key);
-      else storage().setItem(key, `[${fitting.join()}]`);
+      if (conversations.length === 0) storage().removeItem(key);
+      else storage().setItem(key, text);
       return true;
     } catch {
       return false;
@@ -52,8 +47,7 @@ export function createConversationStore(
   const without = (id: string): Conversation[] => list().filter((one) => one.id !== id);
   return {
     list,
-    save: (conversation) => write([conversation, ...without(conversation.id)]),
+    save: (conversation) => write([conversation, ...without(conversation.id)].toSorted((a, b) => b.updatedAt - a.updatedAt)),
     remove: (id) => void write(without(id)),
-    clear: () => void write([]),
   };
 }

@@ -5,6 +5,7 @@ import { asProblem, GridProblem } from '../../live/problem.ts';
 import { createSource, type Source } from '../../live/source.ts';
 import type { Timing } from '../../live/timing.ts';
 import type { Verifier } from '../../worker/verifier.ts';
+import { createEditor, type Editor, type EditorView } from './conversation-editor.ts';
 import type { ConversationStore } from './conversation-store.ts';
 import { type Conversation, type Exchange, NO_SAMPLING, type Reply, requestOf } from './conversation.ts';
 import { emptyReply, streamCompletion } from './stream-completion.ts';
@@ -13,16 +14,18 @@ import { emptyReply, streamCompletion } from './stream-completion.ts';
  * The playground's state: idle ──send──▶ streaming ──end, stop or error──▶ idle. A reply with any output joins the conversation. Without
  * output, its prompt becomes the draft again.
  */
-export interface PlaygroundView {
-  readonly conversation: Conversation;
-  /** The exchange that is streaming. */
-  readonly pending: Exchange | null;
+export interface PlaygroundView extends EditorView {
   readonly problem: ProblemJson | null;
-  readonly saved: readonly Conversation[];
-  /** The open conversation could not be stored. */
-  readonly isUnsaved: boolean;
+  /** What `restore` can bring back, the latest last. */
+  readonly deletions: readonly Deletion[];
   /** The completions whose receipts are being verified. */
   readonly verifying: readonly string[];
+}
+
+interface Deletion {
+  readonly what: 'conversation' | 'conversations' | 'last reply';
+  /** False if the storage has no room. */
+  readonly restore: () => boolean;
 }
 
 export interface Playground {
@@ -33,14 +36,20 @@ export interface Playground {
   /** Sends the draft, and resolves when the reply has ended and its receipt is verified. */
   send(): Promise<void>;
   /** Removes the last exchange, and makes its prompt the start of the draft. */
-  undo(): void;
+  editLast(): void;
   stop(): void;
   verify(completion: string): Promise<void>;
   clearProblem(): void;
   /** Deletes one stored conversation, or all. */
   remove(id?: string): void;
+  /** Undoes the latest deletion. */
+  restore(): void;
+  /** Shows what another tab has stored. */
+  sync(): void;
   /** Stops a running reply and stores everything, as before the page is left. */
   flush(): void;
+  /** Flushes, and stores nothing afterwards. */
+  close(): void;
 }
 
 export interface PlaygroundOptions {
@@ -52,7 +61,6 @@ export interface PlaygroundOptions {
   readonly newId: () => string;
 }
 
-const SAVE_DELAY_MS = 400;
 /** The coordinator stores a receipt shortly after the stream ends. */
 const RECEIPT_DELAYS_MS = [300, 1_000];
 
@@ -74,89 +82,97 @@ export function createPlayground(options: PlaygroundOptions): Playground {
     problem: null,
     saved: store.list(),
     isUnsaved: false,
+    deletions: [],
     verifying: [],
   });
-  const editor = createEditor(view, options);
-  const { update, change, save } = editor;
-  const verify = (completion: string): Promise<void> => verifyReply(completion, editor, options);
-  const { send, stop } = createReplies(editor, options, verify);
+  const update = (change: Partial<PlaygroundView>): void => view.set({ ...view.get(), ...change });
+  const parts = { ...createEditor(() => view.get(), update, options), view, update };
+  const verify = (completion: string): Promise<void> => verifyReply(completion, parts, options);
+  const { send, stop } = createReplies(parts, options, verify);
 
   function flush(): void {
     stop();
-    save();
+    parts.save();
   }
 
   function open(id: string): void {
     flush();
-    const saved = store.list();
     const { model, mode, sampling } = view.get().conversation;
-    update({
-      conversation: saved.find((one) => one.id === id) ?? { ...blank(), model, mode, sampling },
-      saved,
-      problem: null,
-      isUnsaved: false,
-    });
+    parts.load(store.list().find((one) => one.id === id) ?? { ...blank(), model, mode, sampling });
+    update({ problem: null, deletions: withoutReplies(view.get()) });
   }
 
   return {
     view,
     open,
-    edit: change,
+    edit: parts.change,
     send,
     stop,
     verify,
     flush,
+    close() {
+      flush();
+      parts.load(blank());
+    },
     clearProblem: () => update({ problem: null }),
-    undo() {
+    sync() {
+      const { conversation, saved, pending } = view.get();
+      const isAmong = (list: readonly Conversation[]): boolean => list.some(({ id }) => id === conversation.id);
+      if (pending === null && isAmong(saved) && !isAmong(store.list())) open('');
+      else parts.sync();
+    },
+    ...createDeletions(parts, store, open),
+  };
+}
+
+interface Parts extends Editor {
+  readonly view: Source<PlaygroundView>;
+  readonly update: (change: Partial<PlaygroundView>) => void;
+}
+
+/** A reply can be restored only until its conversation continues or is closed. */
+const withoutReplies = ({ deletions }: PlaygroundView): Deletion[] => deletions.filter(({ what }) => what !== 'last reply');
+
+function createDeletions(
+  { view, update, change, changeExchanges, sync }: Parts,
+  store: ConversationStore,
+  open: Playground['open'],
+): Pick<Playground, 'editLast' | 'remove' | 'restore'> {
+  const remember = (deletion: Deletion): void => update({ deletions: [...view.get().deletions, deletion] });
+  return {
+    editLast() {
+      sync();
       const { exchanges, draft } = view.get().conversation;
       const last = exchanges.at(-1);
-      if (view.get().pending === null && last !== undefined)
-        change({ exchanges: exchanges.slice(0, -1), draft: joined(last.prompt, draft) });
+      if (view.get().pending !== null || last === undefined) return;
+      change({ draft: joined(last.prompt, draft) });
+      changeExchanges((all) => all.slice(0, -1));
+      const restore = (): boolean => {
+        if (view.get().conversation.draft === joined(last.prompt, draft)) change({ draft });
+        changeExchanges((all) => all.toSpliced(exchanges.length - 1, 0, last));
+        return true;
+      };
+      remember({ what: 'last reply', restore });
     },
     remove(id) {
-      if ((id ?? view.get().conversation.id) === view.get().conversation.id) open('');
-      if (id === undefined) store.clear();
-      else store.remove(id);
-      update({ saved: store.list() });
+      if (id === undefined || id === view.get().conversation.id) open('');
+      const removed = store.list().filter((one) => one.id === (id ?? one.id));
+      for (const one of removed) store.remove(one.id);
+      remember({ what: removed.length > 1 ? 'conversations' : 'conversation', restore: () => removed.every((one) => store.save(one)) });
+      sync();
+    },
+    restore() {
+      const { deletions } = view.get();
+      const problem = { code: 'TOO_LARGE', message: 'The browser’s storage is full.', fix: 'Shorten or delete other conversations.' };
+      update(deletions.at(-1)?.restore() === false ? { problem } : { deletions: deletions.slice(0, -1) });
+      sync();
     },
   };
 }
 
-/** The open conversation. A change of it is stored after a short delay, or by `save`. */
-interface Editor {
-  readonly view: Source<PlaygroundView>;
-  readonly update: (change: Partial<PlaygroundView>) => void;
-  readonly change: (fields: Partial<Conversation>) => void;
-  readonly save: () => void;
-}
-
-function createEditor(view: ReturnType<typeof createSource<PlaygroundView>>, { timing, store }: PlaygroundOptions): Editor {
-  const update = (change: Partial<PlaygroundView>): void => view.set({ ...view.get(), ...change });
-  let cancelSave: (() => void) | null = null;
-
-  function change(fields: Partial<Conversation>): void {
-    update({ conversation: { ...view.get().conversation, ...fields, updatedAt: timing.now() } });
-    cancelSave ??= timing.after(SAVE_DELAY_MS, save);
-  }
-
-  /** Writes only after a change, so that an idle tab does not overwrite what another tab has stored. */
-  function save(): void {
-    if (cancelSave === null) return;
-    cancelSave();
-    cancelSave = null;
-    const { conversation, pending } = view.get();
-    const draft = conversation.draft || (pending?.prompt ?? '');
-    const isEmpty = conversation.exchanges.length === 0 && draft === '' && conversation.system === '';
-    if (isEmpty) store.remove(conversation.id);
-    update({ isUnsaved: !isEmpty && !store.save({ ...conversation, draft }), saved: store.list() });
-  }
-
-  return { view, update, change, save };
-}
-
 /** Streams one reply at a time into the conversation. */
 function createReplies(
-  { view, update, change, save }: Editor,
+  { view, update, change, changeExchanges, save, sync }: Parts,
   { http, timing }: PlaygroundOptions,
   verify: Playground['verify'],
 ): Pick<Playground, 'send' | 'stop'> {
@@ -165,11 +181,11 @@ function createReplies(
 
   function finish(exchange: Exchange, problem: ProblemJson | null = null): void {
     running = null;
-    const { exchanges, draft } = view.get().conversation;
     const { content, reasoning, end } = exchange.reply;
     const hasReply = content + reasoning !== '' || end === 'complete' || end === 'length';
     update({ pending: null, problem });
-    change(hasReply ? { exchanges: [...exchanges, exchange] } : { draft: joined(exchange.prompt, draft) });
+    if (hasReply) return changeExchanges((all) => [...all, exchange]);
+    change({ draft: joined(exchange.prompt, view.get().conversation.draft) });
     save();
   }
 
@@ -180,12 +196,13 @@ function createReplies(
   }
 
   async function send(): Promise<void> {
+    sync();
     const { conversation } = view.get();
     const { draft: prompt, model } = conversation;
     if (running !== null || prompt.trim() === '') return;
     const run = { abort: new AbortController(), latest: { prompt, reply: emptyReply(model) } };
     running = run;
-    update({ pending: run.latest, problem: null });
+    update({ pending: run.latest, problem: null, deletions: withoutReplies(view.get()) });
     change({ draft: '' });
     save();
     const show = (): void => void (running === run && view.get().pending !== run.latest && update({ pending: run.latest }));
@@ -214,7 +231,7 @@ function createReplies(
   return { send, stop };
 }
 
-async function verifyReply(completion: string, { view, update, change, save }: Editor, options: PlaygroundOptions): Promise<void> {
+async function verifyReply(completion: string, { view, update, changeExchanges }: Parts, options: PlaygroundOptions): Promise<void> {
   const { verifier, gridKey } = options;
   const find = (): Exchange | undefined => view.get().conversation.exchanges.find(({ reply }) => reply.completion === completion);
   const { content, reasoning } = find()?.reply ?? emptyReply('');
@@ -229,11 +246,12 @@ async function verifyReply(completion: string, { view, update, change, save }: E
     const { device, ...verdict } =
       receipt === null ? none : await verifier.verifyCompletion(receipt, { completion, content, reasoning, gridKey });
     // Another conversation may be open by now.
-    const found = find();
-    if (found === undefined) return;
-    const verified = { ...found, reply: { ...found.reply, receipt: verdict, device: device ?? found.reply.device } };
-    change({ exchanges: view.get().conversation.exchanges.map((one) => (one === found ? verified : one)) });
-    save();
+    if (find() === undefined) return;
+    const verified = (one: Exchange): Exchange => ({
+      ...one,
+      reply: { ...one.reply, receipt: verdict, device: device ?? one.reply.device },
+    });
+    changeExchanges((all) => all.map((one) => (one.reply.completion === completion ? verified(one) : one)));
   } catch (error) {
     update({ problem: asProblem(error, { code: 'INTERNAL', message: 'The receipt could not be verified.', fix: 'Reload this page.' }) });
   } finally {

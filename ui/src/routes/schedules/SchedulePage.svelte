@@ -1,5 +1,5 @@
 <script lang="ts">
-  import { dueText, type ScheduleSummary } from '#contract/schedules/schedules.ts';
+  import { dueText, type ScheduleChange, type ScheduleSummary } from '#contract/schedules/schedules.ts';
 
   import { useMay, useSession } from '../../app/context.ts';
   import { runHref } from '../../app/links.ts';
@@ -9,6 +9,7 @@
   import { Action } from '../../parts/action.svelte.ts';
   import Button from '../../parts/Button.svelte';
   import Confirm from '../../parts/Confirm.svelte';
+  import { edited } from '../../parts/form/edited.ts';
   import { DASH } from '../../parts/format.ts';
   import Notice from '../../parts/Notice.svelte';
   import Problem from '../../parts/Problem.svelte';
@@ -17,6 +18,7 @@
   import Column from '../../parts/table/Column.svelte';
   import DataTable from '../../parts/table/DataTable.svelte';
   import type { ScheduleRequest } from '../../worker/submit.worker.ts';
+  import { settingsOf } from './schedule-settings.ts';
   import ScheduleFields from './ScheduleFields.svelte';
 
   const { schedule: name }: { schedule: string } = $props();
@@ -30,11 +32,14 @@
 
   let editor: Confirm;
   let form = $state<ScheduleRequest>();
-  function edit({ cron, timeZone, missed, overlap, keep }: ScheduleSummary): void {
-    form = { name, replace: false, cron, timeZone, missed, overlap, keep };
+  let before: ScheduleChange;
+  const changeOf = ({ cron, timeZone, missed, overlap, keep }: ScheduleRequest): ScheduleChange => ({ cron, timeZone, missed, overlap, keep: keep ?? null });
+  function edit(schedule: ScheduleSummary): void {
+    form = settingsOf(schedule);
+    before = changeOf(form);
     editor.open();
   }
-  const save = ({ cron, timeZone, missed, overlap, keep }: ScheduleRequest) => http.changeSchedule(name, { cron, timeZone, missed, overlap, keep: keep ?? null }, tenant).then(() => polled.refresh());
+  const save = (after: ScheduleRequest) => http.changeSchedule(name, edited(before, changeOf(after)), tenant).then(() => polled.refresh());
 </script>
 
 <div class="page">
@@ -90,5 +95,5 @@
 
 <Confirm bind:this={editor} title="Edit {name}" confirm="Save the schedule" look="solid" onconfirm={() => form && save(form)}>
   {#if form}<ScheduleFields bind:form isEdit />{/if}
-  <p class="quiet">To change its command or files, <a href="/jobs/new?schedule">replace the schedule</a>.</p>
+  <p class="quiet">To change its command or files, <a href="/jobs/new?schedule&{new URLSearchParams({ replace: name, tenant: polled.value?.tenant ?? '', ...(polled.value?.steps.length !== 1 && { from: 'file' }) })}">replace the schedule</a>.</p>
 </Confirm>

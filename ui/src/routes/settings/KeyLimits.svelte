@@ -8,6 +8,7 @@
   import { useSession } from '../../app/context.ts';
   import { Action } from '../../parts/action.svelte.ts';
   import Button from '../../parts/Button.svelte';
+  import { edited } from '../../parts/form/edited.ts';
   import Form from '../../parts/Form.svelte';
   import NumberField from '../../parts/NumberField.svelte';
   import Problem from '../../parts/Problem.svelte';
@@ -20,21 +21,19 @@
 
   const loading = new Action();
   let limits = $state<KeyLimits | null>(null);
-  onMount(() => void loading.run(async () => (limits = await http.keyLimits(key.id))));
+  let before = {};
+  onMount(() => void loading.run(async () => (limits = before = await http.keyLimits(key.id))));
   let fields = $state<SettingFields<typeof PERSON_SETTINGS>>();
 
-  async function save(edited: KeyLimits): Promise<void> {
-    const changed = Object.entries(fields?.change() ?? {}).filter(([name, value]) => value !== (Reflect.get(key, name) ?? null));
-    if (changed.length > 0) await http.setJobLimits(key.id, Object.fromEntries(changed));
-    await http.setKeyLimits(key.id, edited);
+  async function save(): Promise<void> {
+    await http.changeKeyLimits(key.id, { ...fields?.change(), ...edited(before, { ...limits }) });
     onsaved();
     onclose();
   }
 </script>
 
 {#if limits}
-  {const edited = $derived(limits)}
-  <Form submit="Save" onsubmit={() => save(edited)} oncancel={onclose}>
+  <Form submit="Save" onsubmit={save} oncancel={onclose}>
     <p class="quiet"><b>Jobs</b> of all keys and sign-ins named {key.name} in the tenant {key.tenant}</p>
     <SettingFields bind:this={fields} settings={PERSON_SETTINGS} values={key} />
     <p class="quiet"><b>Requests to models</b> with this key</p>

@@ -6,6 +6,7 @@
 
   import { useSession } from '../../app/context.ts';
   import CheckField from '../../parts/CheckField.svelte';
+  import { edited } from '../../parts/form/edited.ts';
   import Form from '../../parts/Form.svelte';
   import { namesOf } from '../../parts/name-list.ts';
   import TextField from '../../parts/TextField.svelte';
@@ -17,12 +18,13 @@
 
   let name = $state('');
   let restore = $state(false);
-  let admitted = $state(untrack(() => pool?.tenants.join(', ') ?? ''));
+  const before = untrack(() => ({ tenants: pool?.tenants ?? [] }));
+  let admitted = $state(before.tenants.join(', '));
   let fields = $state<SettingFields<typeof POOL_SETTINGS>>();
 
   async function save(): Promise<void> {
     const tenants = namesOf(admitted);
-    await (pool === null ? http.createPool({ name: name.trim(), tenants, restore }) : http.changePool(pool.name, { tenants, ...fields?.change() }));
+    await (pool === null ? http.createPool({ name: name.trim(), tenants, restore }) : http.changePool(pool.name, { ...edited(before, { tenants }), ...fields?.change() }));
     onsaved();
     onclose();
   }

@@ -13,9 +13,15 @@
   const { http } = useSession();
   let name = $state(untrack(() => resource?.name ?? ''));
   let count = $state(untrack(() => resource?.count ?? null));
+
+  async function save(): Promise<void> {
+    if (count !== resource?.count) await http.setResource(name.trim(), count ?? 0);
+    onsaved();
+    onclose();
+  }
 </script>
 
-<Form submit="Save" onsubmit={() => http.setResource(name.trim(), count ?? 0).then(onsaved).then(onclose)} oncancel={onclose}>
+<Form submit="Save" onsubmit={save} oncancel={onclose}>
   {#if !resource}<TextField label="Name" name="name" placeholder="e.g. matlab" required maxlength={40} bind:value={name} />{/if}
   <NumberField label="Count" name="count" hint="Lowering it stops no running shard." required min={0} max={MAX_RESOURCE_COUNT} bind:value={count} />
 </Form>

@@ -39,7 +39,7 @@
   async function save(): Promise<void> {
     if (secret === null) await checkNewName(name.trim());
     // A pasted token often ends with a line break.
-    await http.setSecret(name.trim(), value.replace(/^([^\n]*)\n$/, '$1'), tenant, { owner: secret?.owner, shared });
+    await http.setSecret(name.trim(), value.replace(/^([^\n]*)\n$/, '$1'), tenant, { owner: secret?.owner, ...(shared !== secret?.shared && { shared }) });
     onsaved();
     onclose();
   }

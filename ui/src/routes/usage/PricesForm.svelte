@@ -4,6 +4,7 @@
   import type { Prices } from '#contract/api/usage-totals.ts';
 
   import { useSession } from '../../app/context.ts';
+  import { edited } from '../../parts/form/edited.ts';
   import Form from '../../parts/Form.svelte';
   import NumberField from '../../parts/NumberField.svelte';
   import TextField from '../../parts/TextField.svelte';
@@ -21,9 +22,11 @@
   let currency = $state(before?.currency ?? 'USD');
   const fields = $state((Object.keys(LABELS) as (keyof typeof LABELS)[]).map((name) => ({ name, value: before?.[name] || null })));
 
+  const entered = () => ({ currency: currency.trim().toUpperCase(), ...Object.fromEntries(fields.map(({ name, value }) => [name, value ?? 0])) });
+  const first = entered();
+
   async function save(): Promise<void> {
-    const given = fields.flatMap(({ name, value }) => (value === null ? [] : [[name, value] as const]));
-    await (given.length === 0 ? http.deletePrices() : http.setPrices({ currency: currency.trim().toUpperCase(), ...Object.fromEntries(given) }));
+    await http.changePrices(edited(first, entered()));
     onsaved();
     onclose();
   }

@@ -61,7 +61,7 @@ async function sceneOf(stage: Stage) {
         },
         CAPABLE,
       );
-      await grid.store.setBuilder(device.id, isBuilder);
+      await grid.store.changeDevices([device.id], { builder: isBuilder });
       return device;
     },
     async revoke(id: string) {
@@ -92,7 +92,7 @@ scenario('later jobs do not get what a revoked builder built, also after its bui
   await grid.jobService.remove(environment?.build ?? '', null);
   expect(await grid.run()).toMatchObject({ state: 'done', environment });
   await grid.revoke(first.id);
-  await grid.store.setBuilder(second.id, true);
+  await grid.store.changeDevices([second.id], { builder: true });
   expect((await grid.run()).state).toBe('done');
   expect(grid.builds).toEqual(['first', 'second']);
   expect(await grid.environments.list(null)).toMatchObject([{ state: 'ready', builder: second.id }]);
@@ -102,7 +102,7 @@ scenario('the environment of `run --local` is built in the pools of its job, and
   const pools = new PoolService({ store: grid.store, devices: grid.refs.devices, clock: stage.host.clock });
   await grid.addMachine('outside', true);
   const { id } = await grid.addMachine('inside', true);
-  await grid.store.setBuilder(id, false);
+  await grid.store.changeDevices([id], { builder: false });
   await Promise.all([pools.create('a', ['default']).then(() => pools.add('a', [id])), stage.host.advance(1_000)]);
   await grid.run();
   const provide = (pool = 'a') =>
@@ -112,7 +112,7 @@ scenario('the environment of `run --local` is built in the pools of its job, and
   await stage.host.advance(15_000);
   expect(grid.builds).toEqual(['outside']);
 
-  await grid.store.setBuilder(id, true);
+  await grid.store.changeDevices([id], { builder: true });
   await stage.host.advance(15_000);
   const { build, order } = await provide();
   expect([grid.builds, order?.tenant]).toEqual([['outside', 'inside'], 'default']);
@@ -131,7 +131,7 @@ for (const source of ['its own build', 'the cache']) {
     await grid.jobService.remove(build, null);
     expect(await grid.retryFailed(failed.id)).toMatchObject({ state: 'failed', environment: { hash }, inherited: { shards: 1 } });
     await grid.revoke(first.id);
-    await grid.store.setBuilder(second.id, true);
+    await grid.store.changeDevices([second.id], { builder: true });
     grid.failingShards.clear();
     const retry = await grid.retryFailed(failed.id);
     expect([retry.state, retry.inherited]).toEqual(['done', undefined]);

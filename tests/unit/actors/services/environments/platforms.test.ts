@@ -50,7 +50,7 @@ async function sceneOf(stage: Stage) {
         },
         { os, kinds: ['process'], memoryBytes: 8e9, features },
       );
-      await grid.store.setBuilder(device.id, os === 'linux');
+      await grid.store.changeDevices([device.id], { builder: os === 'linux' });
       await stage.host.advance(15_000);
       return device;
     },

@@ -75,8 +75,8 @@ it.each([
         added.push(await grid.addDevice(`${name}-${earlier.length}`, () => 'fails', machine));
       }
       await stage.host.advance(15_000);
-      for (const device of earlier) await grid.store.setBuilder(device.id, false);
-      for (const device of added) await grid.store.setBuilder(device.id, true);
+      for (const device of earlier) await grid.store.changeDevices([device.id], { builder: false });
+      for (const device of added) await grid.store.changeDevices([device.id], { builder: true });
     }
     async function awaitedBuild() {
       await stage.host.advance(30_000);

@@ -3,11 +3,7 @@ import { describe, expect, it } from 'vitest';
 import { manualTiming } from '#tests/support/manual-timing.ts';
 
 import { createGridHttp } from '../../../../../ui/src/live/grid-http.ts';
-import {
-  createConversationStore,
-  MAX_CONVERSATIONS,
-  MAX_STORED_CHARACTERS,
-} from '../../../../../ui/src/routes/playground/conversation-store.ts';
+import { createConversationStore, MAX_STORED_CHARACTERS } from '../../../../../ui/src/routes/playground/conversation-store.ts';
 import { createPlayground } from '../../../../../ui/src/routes/playground/playground.ts';
 
 const OWNER = { tenant: 'acme', name: 'ann' };
@@ -108,17 +104,58 @@ describe('the playground', () => {
     });
   });
 
-  it('stores conversations per identity, within limits, and survives damaged storage', async () => {
+  it('keeps the exchanges, settings and draft of another tab, even before it hears of them', async () => {
+    const { playground, start, send, store, next } = setUp();
+    await send('One', END);
+    const other = start();
+    other.open('c1');
+    const type = (): void => void (other.edit({ draft: 'x', system: 'Be brief' }), other.flush());
+    await send('Two', type, END);
+    expect(store.list()).toMatchObject([{ draft: 'x', system: 'Be brief', exchanges: [{ prompt: 'One' }, { prompt: 'Two' }] }]);
+    next.parts = [END];
+    await other.send();
+    playground.sync();
+    expect(playground.view.get().conversation).toMatchObject({ draft: '', exchanges: ['One', 'Two', 'x'].map((prompt) => ({ prompt })) });
+    expect(store.list()[0]?.draft).toBe('');
+    other.remove('c1');
+    playground.sync();
+    expect([playground.view.get().conversation.exchanges, store.list()]).toEqual([[], []]);
+  });
+
+  it('undoes deletions, the latest first', async () => {
+    const { playground, send, store } = setUp();
+    await send('One', END);
+    playground.open('');
+    await send('Two', END);
+    const contents = () =>
+      store
+        .list()
+        .map(({ id, exchanges, draft }) => ({ id, exchanges, draft }))
+        .toSorted((a, b) => a.id.localeCompare(b.id));
+    const before = contents();
+    playground.editLast();
+    playground.remove('c1');
+    expect(contents()).toMatchObject([{ exchanges: [], draft: 'Two' }]);
+    playground.restore();
+    playground.restore();
+    expect(contents()).toEqual(before);
+    playground.remove();
+    playground.restore();
+    expect([contents(), playground.view.get().deletions]).toEqual([before, []]);
+  });
+
+  it('stores conversations per identity, drops none for another, and survives damaged storage', async () => {
     const { playground, send, store, storage, items } = setUp();
     await send('One', END);
     const { conversation } = playground.view.get();
     expect(createConversationStore(() => storage, { ...OWNER, name: 'ben' }).list()).toEqual([]);
-    for (let n = 0; n < MAX_CONVERSATIONS + 5; n++) store.save({ ...conversation, id: `n${n}` });
-    expect(store.list()).toHaveLength(MAX_CONVERSATIONS);
+    for (let n = 0; n < 59; n++) store.save({ ...conversation, id: `n${n}` });
+    expect(store.list()).toHaveLength(60);
     expect(store.save({ ...conversation, draft: 'x'.repeat(MAX_STORED_CHARACTERS) })).toBe(false);
-    expect(store.list()).toHaveLength(MAX_CONVERSATIONS);
-    for (const id of ['a', 'b']) store.save({ ...conversation, id, draft: 'x'.repeat(0.6 * MAX_STORED_CHARACTERS) });
-    expect(store.list().map(({ id }) => id)).toEqual(['b']);
+    expect(store.list()).toHaveLength(60);
+    const large = { ...conversation, draft: 'x'.repeat(0.6 * MAX_STORED_CHARACTERS) };
+    expect(['a', 'b'].map((id) => store.save({ ...large, id }))).toEqual([true, false]);
+    expect(store.list()).toHaveLength(61);
     for (const damaged of ['{', '7', '[{"id":1}]']) {
       for (const name of items.keys()) items.set(name, damaged);
       expect(store.list()).toEqual([]);

@@ -1,10 +1,12 @@
 <script lang="ts">
   import { tick } from 'svelte';
+  import { SvelteSet } from 'svelte/reactivity';
 
   import { joinLines } from '#contract/agent/join-line.ts';
   import { isConnected } from '#contract/api/device-status.ts';
 
   import { useSession } from '../../../app/context.ts';
+  import { keepDraft } from '../../../app/keep-draft.ts';
   import { deviceHref } from '../../../app/links.ts';
   import { clusterMapOf } from '../../../live/cluster-map.ts';
   import { reactive } from '../../../live/reactive.svelte.ts';
@@ -27,7 +29,7 @@
   import EndsWithLogin from '../../settings/EndsWithLogin.svelte';
   import { agentArguments, checkedReleaseKey } from './agent-options.ts';
 
-  /** Creates an enrolment token, shows the join line, and lists the devices that arrive afterwards. */
+  /** Creates an enrolment token, shows the join line, and lists the devices that enrol with it. */
   const session = useSession();
   const map = reactive(clusterMapOf(session));
 
@@ -45,12 +47,15 @@
   let pools = $state('');
   let trusted = $state(false);
   let releaseKey = $state('');
-  const options = $state({ name: '', site: '', hosts: '' });
+  let options = $state({ name: '', site: '', hosts: '' });
+  const draft = keepDraft('machine', () => ({ address, uses, pools, trusted, releaseKey, options }), (kept) => ({ address, uses, pools, trusted, releaseKey, options } = kept));
   let shell = $state<Shell>('sh');
   const action = new Action();
   let builders = $state.raw<readonly { id: string }[]>([]);
+  const checked = new Set<string>();
+  const joined = new SvelteSet<string>();
   let result = $state<HTMLElement>();
-  let made = $state.raw<{ url: string; token: string; uses: number; lines: Record<Shell, string>; known: ReadonlySet<string>; endsAt: number | undefined } | null>(null);
+  let made = $state.raw<{ url: string; token: string; uses: number; lines: Record<Shell, string>; principal: string; takesUpdates: boolean; endsAt: number | undefined } | null>(null);
 
   async function create(): Promise<void> {
     const url = originOf(address);
@@ -58,17 +63,28 @@
     const more = agentArguments(body.uses === 1 ? options : { ...options, name: '' });
     const updates = checkedReleaseKey(releaseKey);
     const scripts = await session.http.joinScripts();
-    const { token, gridKey, pin = null, shortened, expiresAt } = await session.http.createToken(body);
+    const { token, gridKey, pin = null, shortened, expiresAt, principal } = await session.http.createToken(body);
     const installed = `corpgrid agent --url ${url}${pin === null ? '' : ` --pin ${pin}`} --token ${token}`;
     const { sh, powershell } = joinLines({ scripts, url, gridKey, token, pin: pin ?? undefined, updates });
     const lines = { sh: sh + more.sh, powershell: powershell + more.powershell, installed: installed + more.sh };
-    made = { url, token, uses: body.uses, lines, known: new Set(map.current.devices.map(([id]) => id)), endsAt: shortened && expiresAt };
+    for (const [id] of map.current.devices) checked.add(id);
+    made = { url, token, uses: body.uses, lines, principal, takesUpdates: updates !== undefined, endsAt: shortened && expiresAt };
+    draft.discard();
     // The form had the focus.
     await tick();
     result?.focus();
   }
 
-  const arrived = $derived(map.current.devices.flatMap(([id, name], index) => (made === null || made.known.has(id) ? [] : { id, name, index })));
+  // Other admins may add machines at the same time. The principal of a device tells whose token it used.
+  $effect(() => {
+    if (made === null) return;
+    const { principal } = made;
+    for (const [id] of map.current.devices.filter(([known]) => !checked.has(known))) {
+      checked.add(id);
+      session.http.deviceTrust(id).then((trust) => trust.principal === principal && joined.add(id), () => checked.delete(id));
+    }
+  });
+  const arrived = $derived(map.current.devices.flatMap(([id, name], index) => (joined.has(id) ? { id, name, index } : [])));
 </script>
 
 {#if !map.current.isLoaded}
@@ -91,7 +107,8 @@
     <p tabindex="-1" bind:this={result}>
       Run this line on {made.uses === 1 ? 'the machine' : `up to ${counted(made.uses, 'machine')}`}. It contains a secret token, which only Copy includes in full.
     </p>
-    <Tabs label="Operating system" tabs={TABS} selected={shell} onselect={(value) => (shell = value)}>
+    <!-- Only an agent that a join line has installed can be updated. -->
+    <Tabs label="Operating system" tabs={TABS.filter(({ value }) => value !== 'installed' || !made?.takesUpdates)} selected={shell} onselect={(value) => (shell = value)}>
       <Command text={made.lines[shell]} secret={made.token} />
     </Tabs>
     <EndsWithLogin what="line" expiresAt={made.endsAt} />
@@ -102,7 +119,7 @@
       {#each arrived.slice(0, MAX_LISTED) as { id, name, index } (id)}
         {const connected = $derived(isConnected(map.current.cells[index]?.status ?? 'enrolled'))}
         <p><Cell kind={connected ? 'agreed' : 'waiting'} /> <a href={deviceHref(id)}>{name}</a> {connected ? 'has joined' : 'is enrolled, and not connected'}.</p>
-        {#if builders.some((builder) => builder.id === id)}<p>It builds environments.</p>{:else}<Button busy={action.busy} onclick={() => action.run(async () => (builders = await session.http.addBuilder(id)))}>Let {name} build environments</Button>{/if}
+        {#if builders.some((builder) => builder.id === id)}<p>It builds environments.</p>{:else}<Button title={name} busy={action.busy} onclick={() => action.run(async () => (builders = await session.http.addBuilder(id)))}>Let it build environments</Button>{/if}
       {:else}
         <p><Cell kind="running" /> Waiting for a machine to join…</p>
       {/each}

@@ -61,7 +61,8 @@
 
   /** The field shows the suggestion until it has another value, which only the user can give it. */
   function suggest<Name extends 'source' | 'each'>(name: Name, suggestion: () => JobForm[Name]): void {
-    let last = emptyForm()[name];
+    // A restored form may have the suggestion already.
+    let last = untrack(() => (isRepeated ? emptyForm()[name] : suggestion()));
     $effect.pre(() => {
       const next = suggestion();
       if (untrack(() => form[name]) !== last) return;

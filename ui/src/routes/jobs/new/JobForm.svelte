@@ -6,10 +6,12 @@
   import type { JobFiles } from '#contract/api/retry.ts';
   import { shellWord } from '#contract/jobs/command-text.ts';
   import type { JobSpec } from '#contract/jobs/job-spec.ts';
+  import type { ScheduleSummary } from '#contract/schedules/schedules.ts';
   import { listed } from '#sdk/client/pack/amounts.ts';
   import { REASONS } from '#sdk/client/pack/left-out.ts';
 
   import { useRouter, useSession } from '../../../app/context.ts';
+  import { keepDraft } from '../../../app/keep-draft.ts';
   import { jobHref } from '../../../app/links.ts';
   import { param } from '../../../app/query-params.ts';
   import { useQuery } from '../../../app/query.svelte.ts';
@@ -17,6 +19,7 @@
   import Button from '../../../parts/Button.svelte';
   import CheckField from '../../../parts/CheckField.svelte';
   import Command from '../../../parts/Command.svelte';
+  import { edited } from '../../../parts/form/edited.ts';
   import Form from '../../../parts/Form.svelte';
   import { count, counted } from '../../../parts/format.ts';
   import Notice from '../../../parts/Notice.svelte';
@@ -29,6 +32,7 @@
   import type { Selection } from '../../../worker/again/derive-shards.ts';
   import type { Comparison } from '../../../worker/again/pack-again.ts';
   import type { PackSummary, ScheduleRequest } from '../../../worker/submit.worker.ts';
+  import { settingsOf } from '../../schedules/schedule-settings.ts';
   import ScheduleFields from '../../schedules/ScheduleFields.svelte';
   import CommandFields from './CommandFields.svelte';
   import ComparedFiles from './ComparedFiles.svelte';
@@ -40,9 +44,15 @@
   import PreviewBox from './PreviewBox.svelte';
   import { Submission } from './submission.ts';
 
-  /** Submits a command or a job file, with files from this machine. With `earlier` it starts as that job. */
-  const props: { earlier: { readonly id: string; readonly spec: JobSpec; readonly description: JobDescription; readonly bundles: JobFiles['bundles'] } | null } = $props();
-  const earlier = untrack(() => props.earlier);
+  /** Submits a command or a job file, with files from this machine. With `earlier` it starts as that job, and with `replaced` as that schedule. */
+  interface Props {
+    earlier: { readonly id: string; readonly spec: JobSpec; readonly description: Partial<Pick<JobDescription, 'notify' | 'files'>> & { shards: { count: number | null } }; readonly bundles: JobFiles['bundles'] } | null;
+    replaced?: ScheduleSummary;
+    /** Must replace the form with a new one. */
+    onclear: () => void;
+  }
+  const props: Props = $props();
+  const { earlier, replaced } = untrack(() => ({ ...props }));
   const { key, timing, http } = useSession();
   const router = useRouter();
   const query = useQuery({ from: param.oneOf(['command', 'file'], 'command'), schedule: param.flag(), less: param.oneOf(['', ...LOWERED_NAMES], '') });
@@ -60,15 +70,20 @@
   const earlierPaths = earlier?.bundles.flatMap(({ entries }) => entries.flatMap(({ type, path }) => (type === 'folder' || path.startsWith('.corpgrid-') ? [] : path))) ?? [];
   const earlierFiles = [earlierPaths.length > 0 && listed(earlierPaths, 3), earlierTable?.placeFiles && `the inputs of ${counted(earlierTable.count, 'shard')}`].filter(Boolean).join('; ');
   const shardsNote = earlier && fixedShardsNote(earlier.spec);
-  const choices = $state({ keepsFiles: true, movesFiles: true, selection: 'all' as Selection });
+  let choices = $state({ keepsFiles: true, movesFiles: true, selection: 'all' as Selection });
   /** What the latest packing reported, or why it failed. It stays while the next one runs. */
   let summary = $state.raw<PackSummary | null>(null);
   let obstacle = $state.raw<ProblemJson | null>(null);
   let isCurrent = $state(false);
   let files = $state.raw<readonly DroppedFile[]>([]);
   let jobFile = $state('');
-  let schedule = $state<ScheduleRequest>({ name: '', cron: '0 2 * * *', timeZone: new Intl.DateTimeFormat().resolvedOptions().timeZone, replace: false });
+  let schedule = $state<ScheduleRequest>(replaced ? settingsOf(replaced) : { name: '', cron: '0 2 * * *', timeZone: new Intl.DateTimeFormat().resolvedOptions().timeZone, replace: false });
   let scheduleKey = $state('');
+  const draft = keepDraft(
+    JSON.stringify(['job', earlier?.id, replaced?.tenant, replaced?.name, untrack(() => [query.current.schedule, query.current.less])]),
+    () => ({ form, choices, files, jobFile, schedule, cancelsEarlier }),
+    (kept) => ({ form, choices, files, jobFile, schedule, cancelsEarlier } = kept),
+  );
   let step = $state<string | null>(null);
   let isSubmitting = $state(false);
   /** Why the last press of Submit has submitted nothing. */
@@ -92,6 +107,7 @@
   /** A CLI line cannot name what is kept from the earlier job. */
   const hasLine = $derived('jobFile' in request || earlier === null || (form.source !== 'earlier' && !(choices.keepsFiles && (earlierFiles || earlierTable)) && choices.selection === 'all' && moves.size === 0));
   const notes = $derived([...(summary?.warnings ?? []), ...(summary?.leftOut ?? []).map(({ path, reason }) => `${path} ${reason}, so it is left out`)]);
+  const submitLabel = $derived(query.current.schedule ? `Save the schedule${notes.length > 0 ? ' anyway' : ''}` : notes.length > 0 ? 'Submit anyway' : 'Submit job');
   const secrets = $derived(summary?.leftOut.flatMap(({ path, reason }) => (reason === REASONS.secret ? path : [])) ?? []);
   /** The files of the shards that the user has chosen not to run again. */
   const skipped = $derived(comparison?.shards && choices.selection !== 'all' ? comparison.shards.unchanged.length + (choices.selection === 'new' ? comparison.shards.changed.length : 0) : 0);
@@ -120,7 +136,7 @@
     submission = started;
     // The files have a preview before the command is typed.
     const filled = { ...form, script: form.script.trim() || 'true' };
-    const wanted = 'jobFile' in request ? request : earlier === null ? requestOf(filled, files.length > 0) : requestAgain({ ...earlier, ...choices }, filled);
+    const wanted = 'jobFile' in request ? request : earlier === null ? requestOf(filled, files.length > 0) : requestAgain({ ...earlier, ...choices, schedule: replaced }, filled);
     const read = isPreview && earlier === null && 'flags' in wanted ? sampleOf(files, wanted.flags.csv ?? wanted.flags.jsonl) : files;
     summary = await started.pack(wanted, read, key, query.current.schedule);
     moves = comparison?.moves ?? new Map();
@@ -164,14 +180,14 @@
       const seen = new Set(notes);
       const packed = isPacked && submission !== null ? submission : await pack(false);
       if (notes.some((note) => !seen.has(note))) {
-        refusal = 'Nothing has been submitted yet. Read the warnings, and then correct the job or choose “Submit anyway”.';
+        refusal = `Nothing has been submitted yet. Read the warnings, and then correct the job or choose “${submitLabel}”.`;
         return;
       }
       step = 'uploading';
-      if (query.current.schedule) return await packed.submit(scheduleKey.trim() || key, $state.snapshot(schedule)).then(() => router.go('/schedules'));
-      const ids = await packed.submit(key);
+      const ids = await (query.current.schedule ? packed.submit(scheduleKey.trim() || key, await scheduleToSave()) : packed.submit(key));
       if (earlier !== null && cancelsEarlier) await http.control(earlier.id, 'cancel').catch(ignoreEnded);
-      router.go(ids.length === 1 ? jobHref(ids[0] ?? '') : '/jobs');
+      draft.discard();
+      router.go(query.current.schedule ? '/schedules' : ids.length === 1 ? jobHref(ids[0] ?? '') : '/jobs');
     } catch (error) {
       if (!isPacked && error instanceof GridProblem) showObstacle(error);
       if (!isCancellation(error)) throw error;
@@ -179,6 +195,13 @@
       isSubmitting = false;
       step = null;
     }
+  }
+
+  /** A setting that the user has not edited keeps its present value, which may have changed since the form opened. */
+  async function scheduleToSave(): Promise<ScheduleRequest> {
+    const entered = $state.snapshot(schedule);
+    if (replaced?.name !== entered.name) return entered;
+    return { ...settingsOf(await http.schedule(replaced.name, replaced.tenant)), ...edited(settingsOf(replaced), entered) };
   }
 
   function ignoreEnded(error: unknown): void {
@@ -214,7 +237,8 @@
 
 <div class="columns">
   <Tabs label="Kind of job" tabs={TABS} selected={query.current.from} onselect={(from) => query.set({ from })}>
-    <Form submit={notes.length > 0 ? 'Submit anyway' : query.current.schedule ? 'Save the schedule' : 'Submit job'} onsubmit={submit} {...isSubmitting ? { oncancel: stop } : {}}>
+    <Form submit={submitLabel} onsubmit={submit} {...isSubmitting ? { oncancel: stop } : {}}>
+      {#if draft.wasRestored && !isEmpty}<Notice tone="note"><div class="toolbar"><p>The form has your earlier input.</p><Button onclick={props.onclear}>Reset the form</Button></div></Notice>{/if}
       {#if query.current.schedule}<ScheduleFields bind:form={schedule} bind:key={scheduleKey} />{/if}
       {#if lowered}
         <Notice tone="note"><p>{lowered.note}</p></Notice>

@@ -5,13 +5,14 @@
   import { useQuery } from '../../../app/query.svelte.ts';
   import { isTransient } from '../../../live/problem.ts';
   import Problem from '../../../parts/Problem.svelte';
+  import ReadState from '../../../parts/ReadState.svelte';
   import Skeleton from '../../../parts/Skeleton.svelte';
   import { loaded } from '../../job/loaded.svelte.ts';
   import JobForm from './JobForm.svelte';
 
-  /** The form for a job: empty, or with `again=ID` filled in from that job. With `schedule` it creates a schedule. */
+  /** The form for a job: empty, or with `again=ID` filled in from that job. With `schedule` it creates one, or with `replace=NAME` replaces it. */
   const { http } = useSession();
-  const query = useQuery({ again: param.text(), schedule: param.flag() });
+  const query = useQuery({ again: param.text(), schedule: param.flag(), replace: param.text(), tenant: param.text() });
   const again = $derived(query.current.again);
 
   const earlier = loaded(
@@ -22,18 +23,36 @@
       return { id, spec, description, bundles: description.files === null ? [] : (await http.jobFiles(id)).bundles };
     },
   );
+  const replaced = loaded(
+    () => query.current.replace || null,
+    async () => {
+      const schedule = await http.schedule(query.current.replace, query.current.tenant || undefined);
+      const step = schedule.steps.length === 1 ? await http.scheduledJob(schedule.name, schedule.tenant) : null;
+      const description = { shards: { count: null }, ...(schedule.notify.length > 0 && { notify: schedule.notify }) };
+      return { schedule, job: step?.spec.run === undefined ? null : { ...step, description } };
+    },
+  );
+  /** A new value opens an empty form. */
+  let clearings = $state(0);
+  const onclear = (): void => void (clearings += 1);
   const job = $derived(earlier.value?.id === again ? earlier.value : null);
 </script>
 
 <div class="page">
   <div>
     <p class="trail"><a href="/jobs">Jobs</a> / {#if job}<a href={jobHref(job.id)}>{job.spec.name}</a> / Run again{:else if query.current.schedule}<a href="/schedules">Schedules</a>{:else}New job{/if}</p>
-    <h1 tabindex="-1">{job ? `Run ${job.spec.name} again` : query.current.schedule ? 'New schedule' : 'New job'}</h1>
+    <h1 tabindex="-1">{job ? `Run ${job.spec.name} again` : query.current.replace ? `Replace the schedule ${query.current.replace}` : query.current.schedule ? 'New schedule' : 'New job'}</h1>
   </div>
-  {#if again === ''}
-    <JobForm earlier={null} />
+  {#if query.current.replace !== ''}
+    {#if replaced.value?.schedule.name === query.current.replace}
+      {#key clearings}<JobForm earlier={replaced.value.job} replaced={replaced.value.schedule} {onclear} />{/key}
+    {:else}
+      <ReadState polled={replaced} what="schedule" verb="is" />
+    {/if}
+  {:else if again === ''}
+    {#key clearings}<JobForm earlier={null} {onclear} />{/key}
   {:else if job?.description.kind === 'command'}
-    {#key job}<JobForm earlier={job} />{/key}
+    {#key job.id + clearings}<JobForm earlier={job} {onclear} />{/key}
   {:else if job}
     <p>This job runs a module. <a href="/jobs/new?from=file">Submit its job file</a> again.</p>
   {:else if earlier.problem}

@@ -13,6 +13,8 @@ import { type CommandRequest, emptyForm, type JobForm, linesOf, requestOf } from
 
 export interface Earlier extends FileOrder {
   readonly id: string;
+  /** Set if the job is this schedule's. */
+  readonly schedule?: { readonly name: string; readonly tenant: string } | undefined;
   readonly changed: readonly (keyof JobForm)[];
 }
 
