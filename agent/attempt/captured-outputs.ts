@@ -8,7 +8,11 @@ import type { Search } from './find-outputs.ts';
  * precedes the found names in the result.
  */
 export function capturedSearches(search: Search, capture: Capture, outside: string | undefined): { search: Search; prefix: string }[] {
-  const { layers, work, links, standIns } = splitCaptured(search.layers, capture, true);
+  const { layers, work, links, standIns } = splitCaptured(
+    search.layers,
+    { ...capture, hasOuterFiles: capture.hasOuterFiles ?? capture.hasOuterNames },
+    true,
+  );
   const prefix = `${OUTER_OUTPUTS}/`;
   const outer = (capture.hasOuterOutputs && search.patterns?.filter((pattern) => pattern.startsWith(prefix))) || [];
   const inner: Search = {

@@ -279,7 +279,8 @@ class OutputFinder {
     const isOnWay = this.#named.has(name) && !this.#literals.has(name);
 
     if (resolved.kind === 'none') {
-      if (isPortable && resolved.isMissing && !this.#literals.has(name)) return this.#keepLink(place, target);
+      // Without patterns, the link through which it leaves is an input, or is refused itself.
+      if (isPortable && (resolved.isMissing || patterns === undefined) && !this.#literals.has(name)) return this.#keepLink(place, target);
       if (isWanted(place)) this.#refuse(name, `is a symbolic link that ${resolved.problem}`, 'remove it, or copy the contents instead');
     } else if (patterns === undefined || (isAbove && !this.#named.has(name))) this.#keepLink(place, target);
     else if (isWanted(place) && !isOnWay && returned.has(resolved.name) && this.#isTakenWhole(resolved.name)) {

@@ -5,9 +5,9 @@ export function canAsk(): boolean {
 }
 
 /** Asks a question on the terminal. An empty answer means `byDefault`. Null after Ctrl-C or Ctrl-D. */
-export async function confirm(question: string, byDefault = false): Promise<boolean | null> {
+export async function confirm(question: string, byDefault = false, input: NodeJS.ReadableStream = process.stdin): Promise<boolean | null> {
   const { createInterface } = await import('node:readline/promises');
-  const terminal = createInterface({ input: process.stdin, output: process.stderr });
+  const terminal = createInterface({ input, output: process.stderr });
   const answer = await terminal.question(onOneLine(`${question} ${byDefault ? '[Y/n]' : '[y/N]'} `)).catch(() => null);
   terminal.close();
   if (answer === null) return null;

@@ -18,7 +18,7 @@ export const OBSERVATION_KINDS = [
   'made',
   /** The sandbox grade `own` did not let the command write to this path. */
   'denied',
-  /** The command listed this folder. The detail is the number of its visible entries, if they are too many for `present`. */
+  /** The command listed this folder. The detail is the number of its visible entries, if they are too many for `present`. With `checked`, only the working directory is reported, as `.`. */
   'listed',
   /** A visible entry of such a folder, when the command ended. */
   'present',
@@ -36,7 +36,7 @@ export const OBSERVATION_KINDS = [
   'replaced',
   /** With `checked`: the command tried to use this stand-in. */
   'unsent',
-  /** With `checked`: the command deleted this stand-in, or this file that it was given outside its working directory. */
+  /** With `checked`: the command deleted this stand-in, or this file that it was given outside its working directory. The detail may be `overwritten`. */
   'deleted',
   /** With `checked`: the command depended on the entries of this folder. The detail is the SHA-256 of the `comparedListing` that it was given. */
   'listing',

@@ -25,6 +25,8 @@ export const RESERVED_PATH = /^\/(proc|sys|dev|run|corpgrid)(\/|$)/;
 /** The sandbox's supervisor has the same limit as the command. */
 export const MIN_STACK_BYTES = 1024 * 1024;
 
+const OwnPath = z.string().refine((path) => path.startsWith('/') && pathProblem(path.slice(1)) === null && !RESERVED_PATH.test(path));
+
 export const Capture = z.object({
   /** What must give the user's answers: the `project` alone, or all but the system folders for a `user`. Absent: everything. */
   scope: z.enum(['project', 'user']).optional(),
@@ -32,6 +34,8 @@ export const Capture = z.object({
   platform: z.string().max(20).optional(),
   /** With the scope `user`: the job has captured files outside its working directory. */
   hasOuterFiles: z.literal(true).optional(),
+  /** Instead: it has only folders and stand-ins there, which a sandbox without a root may leave out. */
+  hasOuterNames: z.literal(true).optional(),
   /** With the scope `user`: a file set with `zoneinfo/NAME` and `locale/NAME/`, for a machine that lacks the user's. */
   settingFiles: z.tuple([ObjectRef.shape.sha256, ObjectRef.shape.size]).optional(),
   /** The client has a standard input that it has not sent, so a shard reports a read of its own. */
@@ -40,15 +44,19 @@ export const Capture = z.object({
   inputType: z.enum(['pipe', 'file']).optional(),
   /** The size of an unsent file. */
   inputBytes: z.number().int().nonnegative().optional(),
-  /** With `cache`: the hash of the files' times, if the command reads them. */
+  /** With `cache`: the hash of the files' times if the command reads them, or of their order for a build tool. */
   times: ObjectRef.shape.sha256.optional(),
   /** The absolute path of the working directory. */
-  workdir: z.string().refine((path) => path.startsWith('/') && pathProblem(path.slice(1)) === null && !RESERVED_PATH.test(path)),
+  workdir: OwnPath,
   /** For /etc/passwd. */
   user: z.string().regex(/^[^:\n\0]{1,256}$/),
   home: z.string().regex(/^\/[^:\n\0]*$/),
   /** The soft limit of the stack. Null if there is none. */
   stackBytes: z.number().int().min(MIN_STACK_BYTES).nullable(),
+  /** Absent if it is 022. */
+  umask: z.number().int().min(0).max(0o777).optional(),
+  /** The path through links by which the user's shell has entered `workdir`. */
+  enteredPath: OwnPath.optional(),
   /** The user's variables. Without a `scope`, only those that a job's `env` cannot have, such as exported shell functions. */
   variables: z.array(z.tuple([z.string().regex(/^[^=\0]+$/), z.string().regex(/^[^\0]*$/)])).optional(),
   /** The major version of the captured CUDA runtime, in a job with GPUs. */

@@ -66,6 +66,8 @@ export const TableRow = z.strictObject({
   folderModes: z.array(Mode.unwrap()).optional(),
   /** With `placeFiles`: `data` is a file set, which is extracted into the working directory. `path` is the folder that it contains. */
   extract: z.literal(true).optional(),
+  /** For the key of `cache`: a hash of the order of the input's modification times, if the command compares them. */
+  timeOrder: Sha256.optional(),
   /** Standard input, if it is short text. */
   text: z.string().optional(),
   /** The input's bytes: `size` bytes from `offset` in `packs[pack]`. An empty input needs no pack. */

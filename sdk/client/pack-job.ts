@@ -2,7 +2,7 @@ import type { z } from 'zod';
 
 import { isBucketUrl, type JobBuckets, prefixUrl } from '#contract/data/buckets.ts';
 import type { NoticeTarget } from '#contract/api/notices.ts';
-import { captureIn, captureVariable, localViewIn } from '#contract/environments/capture.ts';
+import { captureIn } from '#contract/environments/capture.ts';
 import { explainAll } from '#contract/explain.ts';
 import { takesFileTimes } from '#contract/jobs/file-times.ts';
 import { type FileWork, JobFile, JobsFile } from '#contract/jobs/job-file.ts';
@@ -37,6 +37,7 @@ import { recordRoles } from './file-rules/record-roles.ts';
 import { optionsOfSteps } from './pack/step-options.ts';
 import { checkPlaceholders } from './pack/sources/check-placeholders.ts';
 import { rowFilesOf } from './pack/sources/row-files.ts';
+import { TimeOrder, withTimes } from './pack/time-order.ts';
 import { isFolder } from './pack/walk-files.ts';
 import { findWritten } from './pack/written-paths.ts';
 
@@ -247,6 +248,7 @@ async function packWork(given: JobFile, { folder, id, idOf, overrides, options, 
     const source = await findShards(packing, job, { root: overrides.root, outputsOf: (name) => idOf(name, 'shards.outputsOf') });
     const bundles = options.withEarlier ? [] : await packBundles(packing, capture?.work ?? job, source.files);
     bundles.push(...(environment?.bundles ?? []));
+    if (job.cache === true && takesFileTimes(job) && startsBuildTool(job)) packing.timeOrder = new TimeOrder(packing, source.files);
     const { shards, fields, shardFiles = source.files } = await source.pack();
     if (options.withEarlier === undefined) checkPlaceholders(packing, job, shards, fields);
     const stdin = await packStdin(packing, job);
@@ -289,7 +291,7 @@ async function packWork(given: JobFile, { folder, id, idOf, overrides, options, 
     const objects = new Map(packing.parts.flatMap((part) => part.objects).map((object) => [object.ref.sha256, object]));
     return {
       id,
-      spec: packing.timeReader === undefined ? spec : keyedByTimes(spec),
+      spec: spec.env === undefined ? spec : { ...spec, env: withTimes(packing, spec, spec.fileTimes) },
       notify,
       step: options.pipeline?.step,
       objects: [...objects.values(), ...(captured?.objects ?? []), ...(times === undefined ? [] : [times])],
@@ -352,11 +354,4 @@ function checked<T>(schema: z.ZodType<T>, value: unknown): T {
   const more = others.map(({ path: field, message }) => `\n  ${field === '' ? '' : `${field}: `}${message}`).join('');
   const at = first === undefined || first.path === '' ? {} : { path: first.path };
   throw new GridError('BAD_SPEC', `${first?.message ?? 'the value is not what was expected'}${more}`, { ...at, fix: SEE_REFERENCE });
-}
-
-/** `cache` compares no times, so those of a command that reads them go into its settings. A build tool reads them only to save work. */
-function keyedByTimes(spec: JobSpec): JobSpec {
-  const view = localViewIn(spec.env);
-  if (spec.cache !== true || spec.fileTimes === undefined || view === undefined || startsBuildTool(spec)) return spec;
-  return { ...spec, env: { ...spec.env, ...captureVariable({ ...view, times: spec.fileTimes.sha256 }) } };
 }

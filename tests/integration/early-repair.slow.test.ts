@@ -175,13 +175,101 @@ it('does not vouch for a shard that lacked a file which has been saved since', a
   expect((await shell(`sed -i s/1/1/ ../rate; corpgrid results ${id} --wait`)).stderr).toMatch(/not checked: .* saved since/);
 });
 
-it('runs a job twice that searches its project and cannot be repaired', async () => {
+it('gives a job that cannot be repaired its earlier downloads', async () => {
+  const { shell } = await home({ 'project/go.sh': 'find . -name "*.out" -size +0 | xargs -r cat; echo 1 > a.out' });
+  await shell('corpgrid tenants set default --allow-host localhost:443');
+  const run = (flags: string) => shell(`corpgrid run ${flags} --exclude rate -- sh go.sh`);
+  expect(await run('--allow-host localhost')).toMatchObject({ code: 0, stdout: '' });
+  for (const flags of ['--allow-host localhost', '--local'])
+    expect(await run(flags)).toMatchObject({ code: 0, stdout: '1\n', warnings: [] });
+});
+
+it.for(['', '--allow-host localhost'])('shows the downloads to a cached command that lists the project: %s', async (flags) => {
+  const { shell } = await home({ 'project/.gitignore': 'ignored\n', 'project/ignored': '', 'project/go.sh': 'echo *; echo 1 > a.out' });
+  await shell('corpgrid tenants set default --allow-host localhost:443');
+  const reused = [];
+  for (let round = 0; round < 3; round += 1) {
+    const { stdout } = await shell('echo *');
+    const run = await shell(`corpgrid run --cache ${flags} -- sh go.sh`);
+    expect(run, run.stderr).toMatchObject({ code: 0, stdout, warnings: [] });
+    reused.push(run.stderr.includes('1 result reused'));
+  }
+  expect(reused).toEqual([false, false, true]);
+});
+
+it('reuses the result of a run without --cache, unless its downloads change a listing', async () => {
   const { shell } = await home({
-    'project/go.sh': 'find . -name "*.out" -size +0; [ -d results ] || mkdir results; echo 1 > results/a.out',
+    'project/.gitignore': 'ignored\n',
+    'project/ignored': '',
+    'project/meta.py': 'import importlib.metadata as m, time; m.entry_points(); print(time.time_ns()); open("a.out", "w")',
+  });
+  const { stdout } = await shell('corpgrid run -- python3 meta.py');
+  expect(await shell('corpgrid run --cache -- python3 meta.py')).toMatchObject({ code: 0, stdout, trials: 0 });
+  const list = "-- sh -c 'echo r*; touch a.out'";
+  expect((await shell(`rm -r results; corpgrid run ${list}; corpgrid run --cache ${list}`)).stdout).toBe('rate\nrate results\n');
+});
+
+it('lets a job that cannot be repaired have unused search paths, and fails if it needs a module there', async () => {
+  const { shell } = await home({
+    'lib/mine.py': '',
+    'project/go.py': 'import sys\ntry: __import__(sys.argv[1])\nexcept ImportError: pass',
   });
   await shell('corpgrid tenants set default --allow-host localhost:443');
-  for (const flags of ['--allow-host localhost', '--allow-host localhost', '--local'])
-    expect(await shell(`corpgrid run ${flags} --exclude rate -- sh go.sh`)).toMatchObject({ code: 0, stdout: '' });
+  const run = (name: string) =>
+    shell(`PYTHONPATH=~/lib LD_LIBRARY_PATH=~/lib corpgrid run --allow-host localhost -- python3 go.py ${name}`);
+  expect(await run('json')).toMatchObject({ code: 0, warnings: [] });
+  expect(await run('mine')).toMatchObject({ code: 1, miss: expect.stringContaining('lib/mine.py') });
+});
+
+it.for(['', '--each in.txt'])('runs a cached make again after touch, but not after a checkout: %s', async (flags) => {
+  const { shell } = await home({
+    'project/Makefile': 'show: o.txt\n\t@cat o.txt\no.txt: in.txt\n\t@cp in.txt $@\n',
+    'project/in.txt': 'new\n',
+    'project/o.txt': 'old\n',
+  });
+  const run = `corpgrid run --cache --output none ${flags} -- make`;
+  expect(await shell(`touch -d 2021-01-01 *; ${run}`)).toMatchObject({ stdout: 'old\n', warnings: [] });
+  expect(await shell(`touch -d 2021-02-01 *; ${run}`)).toMatchObject({
+    stdout: 'old\n',
+    stderr: expect.stringContaining('1 result reused'),
+  });
+  expect(await shell(`touch in.txt; ${run}`)).toMatchObject({ stdout: 'new\n', warnings: [] });
+});
+
+it('has the umask, and the path by which the shell has entered the project, also in a repair', async () => {
+  const { shell } = await home({ 'links/alias': '-> ../project', 'links/beside': '7\n' });
+  for (const script of ['umask; echo $PWD', 'echo $PWD; cd ..; cat besid$(echo e)']) {
+    const command = (prefix: string) => shell(`cd ~/links/alias; umask 027; ${prefix} sh -c '${script}'`);
+    expect(await command('corpgrid run --array 0-0 --')).toMatchObject({ code: 0, stdout: (await command('')).stdout, warnings: [] });
+  }
+});
+
+it('applies changes of unsent folders, files and links', async () => {
+  const { shell } = await home({ 'project/.gitignore': 'x*\n', 'project/x.out': '1', 'project/link': '-> ../other', other: '' });
+  await shell('mkdir -m 700 x1 x2 x3');
+  const script = 'rmdir x1; mv x2 x4; chmod 750 x3; echo 2 > x.ou$(echo t); rm lin$(echo k)';
+  const run = await shell(`corpgrid run --apply -- sh -c '${script}' && stat -c '%n %a' x? && cat x.out && [ ! -L link ]`);
+  expect(run, run.stderr).toMatchObject({ code: 0, stdout: 'x3 750\nx4 700\n2\n' });
+});
+
+it('returns a link that leaves the project through one of its inputs', async () => {
+  const { shell } = await home({ 'store/a': '1\n', 'project/data': '-> ../store' });
+  const run = await shell("corpgrid run --apply -- sh -c 'mkdir w; ln -s ../data/a w/a; cat w/a' && cat w/a");
+  expect(run, run.stderr).toMatchObject({ code: 0, stdout: '1\n1\n' });
+});
+
+it('fails for a device or a further descriptor that the command reads', async () => {
+  const { shell } = await home();
+  expect(await shell('corpgrid run --array 0-1 -- head -c 1{index} < /dev/urandom')).toMatchObject({ code: 1 });
+  expect(await shell("corpgrid run -- sh -c 'cat <&3; true' 3< rate")).toMatchObject({
+    code: 2,
+    stderr: expect.stringContaining('descriptor 3'),
+  });
+});
+
+it('reads the earlier lines of a file to which its output is appended', async () => {
+  const { shell } = await home({ 'project/runs.log': 'done\n' });
+  expect((await shell("corpgrid run -- sh -c 'cat *.log' >> runs.log; cat runs.log")).stdout).toBe('done\ndone\n');
 });
 
 it('withholds a secret behind a link of the project, and fails', async () => {

@@ -151,6 +151,12 @@ it('asks once for a hidden file of the home folder, and otherwise fails', async 
   expect(await shell(command('head'))).toMatchObject({ code: 0, stdout: expect.stringContaining(canary) });
 });
 
+it('asks on the terminal while its input is a pipe', async () => {
+  const { shell } = await home({ '.settings': 'mine\n' });
+  const run = await shell(`${answering('y', "echo x | corpgrid run -- sh -c 'cat ~/.settings'")}`);
+  expect(run, run.stdout).toMatchObject({ code: 0, stdout: expect.stringContaining('mine') });
+});
+
 it('without a trial, sends what a machine reports only after a question', async () => {
   const canary = `CANARY${'s7'.repeat(20)}`;
   const { shell } = await home({ 'notes/diary': canary, 'project/go.sh': 'cat ~/notes/diary; true' });

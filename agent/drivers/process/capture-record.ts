@@ -1,6 +1,7 @@
 import { existsSync } from 'node:fs';
 import { posix as path } from 'node:path';
 
+import { InputFolder } from '#agent/attempt/input-tree.ts';
 import type { CommandChecks, Observed } from '#agent/sandbox/process-tree.ts';
 import {
   MAX_OBSERVATIONS,
@@ -9,7 +10,7 @@ import {
   type Observation,
   recordCharacters,
 } from '#contract/agent/watch-record.ts';
-import { type Capture, WORK_PATH } from '#contract/environments/capture.ts';
+import { type Capture, localViewIn, WORK_PATH } from '#contract/environments/capture.ts';
 import { belongsToMachine, comparedListing, isHomeCache, pathIn, surroundingsOf } from '#contract/environments/machine-paths.ts';
 import { DEFAULT_OUT } from '#contract/jobs/results-layout.ts';
 import { sha256Of } from '#runtime/files/file-platform.ts';
@@ -24,7 +25,7 @@ import type { WorkPlan } from './working-directory.ts';
 /** Makes the record of a checked command: each use of a path whose answer does not follow from what the client has sent. */
 
 const LOOKUPS = ['missing', 'replaced', 'created'];
-const PATH_KINDS = [...LOOKUPS, 'unsent', 'deleted', 'listed', 'imported'];
+const PATH_KINDS = [...LOOKUPS, 'unsent', 'deleted', 'overwritten', 'listed', 'imported'];
 /** Python compares each of these files with its source. */
 const BYTECODE = /\/__pycache__(\/|$)/;
 /** Programs create these in a home folder before they look for their own settings. Only what is in them counts. */
@@ -55,10 +56,11 @@ function placesOf({ tree }: BorrowedSandbox): Places {
   return work === workdir ? { work, home: tmp, hasMounts: false } : { work, home, hasMounts: true };
 }
 
-/** Undefined for a command that is not checked. */
-export function checksOf(borrowed: BorrowedSandbox): CommandChecks | undefined {
-  if (borrowed.captured?.known === undefined) return undefined;
-  const { view, work: layers } = borrowed.captured;
+/** Undefined for a command that is not checked. A trial has them too, so that it starts like its shard. */
+export function checksOf(borrowed: BorrowedSandbox, { process }: PreparedAttempt): CommandChecks | undefined {
+  const view = (borrowed.captured?.known ?? process?.trial) ? localViewIn(process?.env) : undefined;
+  if (view === undefined) return undefined;
+  const layers = borrowed.captured?.work ?? [];
   const { work, home } = placesOf(borrowed);
   const own = layers.flatMap(({ isOwn, entries }) => (isOwn ? entries : []));
   // An entry for a folder above the shard's file only gives that folder its mode.
@@ -74,6 +76,7 @@ export function checksOf(borrowed: BorrowedSandbox): CommandChecks | undefined {
     hasUnsentInput: view.hasUnsentInput === true,
     inputType: view.inputType ?? '',
     inputBytes: view.inputBytes ?? 0,
+    umask: view.umask ?? 0o022,
   };
 }
 
@@ -114,7 +117,8 @@ class GivenFiles {
   constructor(borrowed: BorrowedSandbox, { work, home }: Places) {
     this.#borrowed = borrowed;
     this.#workdir = work;
-    this.#own = ['/tmp', '/etc', ...stepsOf(work), ...(borrowed.captured?.view.scope === undefined ? [] : stepsOf(home))];
+    const links = borrowed.tree.files().seenAs?.filter((each) => each === borrowed.captured?.view.enteredPath) ?? [];
+    this.#own = ['/tmp', '/etc', ...[work, ...links, ...(borrowed.captured?.view.scope === undefined ? [] : [home])].flatMap(stepsOf)];
   }
 
   has(location: string): boolean {
@@ -125,6 +129,12 @@ class GivenFiles {
     const entry = captured?.plan.entries.get(location.slice(1));
     // The root of a sandbox has only folders and links.
     return entry !== undefined && (entry.kind !== 'file' || entry.path.includes('/'));
+  }
+
+  isSentFolder(location: string): boolean {
+    const { work = [], standIns = [] } = this.#borrowed.captured ?? {};
+    const name = restIn(this.#workdir, location)?.slice(1);
+    return name !== undefined && InputFolder.rootOf(work.filter((layer) => !standIns.includes(layer))).at(name) !== undefined;
   }
 
   listingOf(folder: string): Observation {
@@ -196,10 +206,11 @@ export function checkedObservations(
   ];
   const listingsOf = (folders: readonly string[]): Observation[] =>
     folders.flatMap((folder) => (complete.has(ofUser(folder)) || !given.has(folder) ? [] : [given.listingOf(folder)]));
-  const standIns = ['unsent', 'deleted'].flatMap((kind) =>
+  const standIns = ['unsent', 'deleted', 'overwritten'].flatMap((kind) =>
     subjectsOf(kind)
+      .filter((subject) => !given.isSentFolder(subject))
       .slice(0, MAX_STAND_INS)
-      .map((subject): Observation => [kind, subject, '']),
+      .map((subject): Observation => (kind === 'overwritten' ? ['deleted', subject, kind] : [kind, subject, ''])),
   );
   const listings = listingsOf([...subjectsOf('listed'), ...subjectsOf('imported').filter((folder) => !importable.has(ofUser(folder)))]);
   // A plain job does not have the user's /tmp or home folder, so their listings always differ.
@@ -207,6 +218,7 @@ export function checkedObservations(
   const isSettled = (kind: string, top: string): boolean => absent.has(ofUser(top)) || (kind === 'replaced' && isOutside(top));
   const lookups = [...lookupsOf(observed, given, isSettled)].sort((a, b) => b[1].length - a[1].length);
   const facts = observed.flatMap(({ kind, subject }): Observation[] => {
+    if (kind === 'listed') return subject === places.work ? [[kind, '.', '']] : [];
     if (kind === 'source') return [[kind, path.relative(places.work, subject).replace(/^~/, './~'), '']];
     if (kind === 'unfound' || kind === 'packages') return view.scope === 'user' ? [[kind, subject, '']] : [];
     return ['refused', 'incomplete', 'denied', 'connection', 'input', 'untouched'].includes(kind) ? [[kind, ofUser(subject), '']] : [];

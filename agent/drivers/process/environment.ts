@@ -21,6 +21,9 @@ const WITHOUT_UPDATE_CHECKS = {
   DO_NOT_TRACK: '1',
 };
 
+/** Cargo's cache of its compiler's answers depends on nanoseconds. With it, a trial would not start the compiler, but its shards would. */
+const WITHOUT_EXACT_TIMES = { CARGO_CACHE_RUSTC_INFO: '0' };
+
 /** The GPU's variables. The driver's libraries come before those of `variables`, because images ship stubs of them. */
 function withDriverLibraries(variables: Environment['variables'], gpus: GpuAccess | undefined): Record<string, string> {
   const libraries = [gpus?.environment['LD_LIBRARY_PATH'], variables['LD_LIBRARY_PATH']].filter(Boolean).join(':');
@@ -107,7 +110,7 @@ export function environmentOf(
   let settings = withSettings(start, {
     // Python would otherwise hold back its output until it exits, and the live log would stay empty.
     PYTHONUNBUFFERED: '1',
-    ...(view !== undefined && view.scope !== 'project' && WITHOUT_UPDATE_CHECKS),
+    ...(view !== undefined && view.scope !== 'project' && { ...WITHOUT_UPDATE_CHECKS, ...WITHOUT_EXACT_TIMES }),
     ...(process !== undefined && runtimeSettings(process.cores, (process.session ?? process.server)?.growth?.maxMiB ?? limits.memoryMiB)),
   });
   let own = process?.environment === undefined ? withDriverLibraries(user, gpus) : variablesOf(process.environment, start, gpus);

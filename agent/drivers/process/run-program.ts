@@ -268,7 +268,7 @@ async function supervise(host: DriverHost, borrowed: BorrowedSandbox, needs: San
       started,
       outlived: background.outlived,
       observed: (each) => observer.add(each),
-      checks: checksOf(borrowed),
+      checks: checksOf(borrowed, request),
       onStaleFolder: () => noteWriterFor(request)(OVERLAY_WARNINGS.staleFolder),
       proxy: network && createProxy({ ...network, bulk: request.bulk, note: (text) => output.note(text) }),
       output(stream, bytes) {

@@ -239,9 +239,13 @@ export function createSandboxPool(context: DriverContext): SandboxPool {
       if (trial !== undefined)
         return lend(await open(given, [], planLayers([]), null, { ...view, files: trial }), planLayers(layers), false);
       const canCheck = process.platform === 'linux' && sandbox.cannotWatch !== true && session === undefined;
-      const captured = splitCaptured(layers, view, record !== undefined && canCheck);
+      const isWatched = record !== undefined && canCheck;
+      const showsNames = view.hasOuterNames && isWatched && sandbox.layouts?.includes('root');
+      const captured = splitCaptured(layers, showsNames ? { ...view, hasOuterFiles: true } : view, isWatched);
       const needs = { ...given, isChecked: captured.known !== undefined };
-      const borrowed = hasRoot(view) ? lendRooted(needs, captured) : lendReusable(needs, captured.work, [captured.links], mayBeWarm);
+      const borrowed = hasRoot(captured.view)
+        ? lendRooted(needs, captured)
+        : lendReusable(needs, captured.work, [captured.links], mayBeWarm);
       return { ...(await borrowed), captured };
     },
     closeIdle,

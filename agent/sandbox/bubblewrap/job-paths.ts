@@ -23,7 +23,8 @@ export interface JobPaths {
   readonly work: string;
   /** Undefined unless the sandbox has the user's home folder at its own path. */
   readonly home: string | undefined;
-  readonly linksWork: boolean;
+  /** The links that lead to `work`: /work, and the path by which the user has entered it. */
+  readonly workLinks: readonly string[];
   /** What remains of the system's options beside the captured files of a plain job, and its mounts outside the system folders. */
   readonly system: readonly string[];
   readonly others: readonly Mount[];
@@ -90,13 +91,18 @@ export function placeJob(given: readonly string[], options: TreeOptions, placesO
   }
   const home = user && homeFolder === undefined ? homeOf({ ...user, home: path.resolve(user.home) }) : undefined;
   const ownHome = home === undefined || isWithin(work, home) ? [] : [home];
-  const ends = [work, ...ownHome, ...outer.map(({ target }) => target)];
+  // Captured files have the real links on that path.
+  const entered = (user?.workdir === work && root === undefined ? [user.enteredPath ?? []].flat() : []).filter(
+    (location) => isFree(location) && !isWithin(location, home ?? ''),
+  );
+  const ends = [work, ...ownHome, ...outer.map(({ target }) => target), ...entered];
   const folders = new Set([...ends.flatMap(foldersAbove), ...ownHome]);
+  const linksWork =
+    user !== undefined && captured?.has(WORK_PATH.slice(1)) !== true && ![...ends, ...taken].some((each) => isWithin(WORK_PATH, each));
   return {
     work,
     home,
-    linksWork:
-      user !== undefined && captured?.has(WORK_PATH.slice(1)) !== true && ![...ends, ...taken].some((each) => isWithin(WORK_PATH, each)),
+    workLinks: [...entered, ...(linksWork ? [WORK_PATH] : [])],
     system: system.flatMap(({ words }) => words),
     others,
     outer,

@@ -3,7 +3,6 @@ import { chmod, lchown, mkdir, mkdtemp, readdir, realpath, stat, writeFile } fro
 import { devNull } from 'node:os';
 import path from 'node:path';
 
-import { WORK_PATH } from '#contract/environments/capture.ts';
 import { shareEventLoop } from '#runtime/files/small-files.ts';
 
 import { supervisorText } from '../calls/supervisor-text.ts';
@@ -168,7 +167,7 @@ async function populate(
   const outside = rootPlan ? at('stage/upper') : user && at('root');
   const files = {
     workdir: at('work'),
-    seenAs: [paths.work, ...(paths.linksWork ? [WORK_PATH] : [])],
+    seenAs: [paths.work, ...paths.workLinks, ...(options.root?.enteredPath === undefined ? [] : [options.root.enteredPath])],
     tmp: path.join(outside ?? at('root'), 'tmp'),
     outside,
     changes,
@@ -190,7 +189,7 @@ async function populate(
     ...(rootPlan ? [] : paths.folders.map(({ target }) => ['--dir', target])),
     own,
     ...paths.outer.map(({ words }) => words),
-    paths.linksWork ? ['--symlink', paths.work, WORK_PATH] : [],
+    ...paths.workLinks.map((target) => ['--symlink', paths.work, target]),
     ...(isWhole ? [] : Object.keys(etc).map((name) => ['--ro-bind', at('etc', name), `/etc/${name}`])),
     ['--ro-bind', at('in'), '/corpgrid/in', '--bind', at('out'), '/corpgrid/out'],
     writeMachineView(at('machine'), { cores, memoryBytes }, gpus !== undefined),

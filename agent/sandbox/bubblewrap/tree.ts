@@ -160,11 +160,12 @@ export async function openTree(tools: TreeTools, options: TreeOptions): Promise<
       filters.main,
       filters.entered,
       workdir,
+      (user ?? root)?.enteredPath ?? '',
       root === undefined ? '' : trial === undefined ? 'captured' : 'trial',
       Number(options.isChecked === true),
     ];
     const workerPipes = hasWorkerPipes ? [WORKER_PIPES.requests, WORKER_PIPES.replies] : [];
-    const outer = paths.outer.map(({ target }) => target);
+    const outer = [...paths.outer.map(({ target }) => target), ...paths.workLinks];
     const lists = [filters.listening, workerPipes, groups, Object.entries(limits).flat(), folder.emptied, outer].flatMap(listOf);
     pipeOf(child, 0).write(encodeMessage(['setup', ...settings, ...lists, ...shared]));
     const randomized = options.randomIds === true ? randomizeIds(perl, tools.arch, supervisor) : undefined;

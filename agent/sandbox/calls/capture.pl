@@ -108,12 +108,18 @@ sub use_program {
   return use_program($pid, $interpreter =~ m{^/} ? $interpreter : "/proc/$pid/cwd/$interpreter", $depth + 1);
 }
 
+# Only an empty folder can be removed. One in the working directory may be a stand-in.
+sub use_removed {
+  tell_use('listed', $_[0]);
+  tell_use('deleted', $_[0]) if $is_checked && in_work($_[0]);
+}
+
 # What is moved can later be used under a path that the user's disk does not have, so all of it counts as used now.
 sub use_moved {
   my ($pid, $path) = @_;
   my ($may, $type, $real) = use_path($pid, $path, 'missing', 0);
   return $may, $type if $type ne 'folder' || $made{$real} || $real =~ $OF_MACHINE;
-  tell_use('listed', $real);
+  use_removed($real);
   my @refused = grep { !(use_moved($pid, "$real/$_"))[0] } names($real);
   return !@refused, $type;
 }
@@ -149,6 +155,7 @@ my %CAPTURE_HANDLERS = (
   look => sub {
     my ($path, @later) = take_path(@_) or return;
     count_check($_[0], $path);
+    revise_checks($path) if @last_listed;
     my $at = $FLAGS_AT{ $CALLS[$call_number][2] };
     return use_once($_[0], $path, 'missing', 0 + !(defined $at && ($at < 0 || $later[$at] & $AT_SYMLINK_NOFOLLOW)));
   },
@@ -161,7 +168,10 @@ my %CAPTURE_HANDLERS = (
     my $folder = readlink $link // return;
     return if $made{$folder} || $told{"listed $folder"};
     return tell_use('listed', $folder) unless in_work($folder) && is_python($_[0]);
-    return defined flags_at_start($link) ? tell_use(is_import($_[0], $folder) ? 'imported' : 'listed', $folder) : ();
+    return unless defined flags_at_start($link);
+    return tell_use('imported', $folder) if is_import($_[0], $folder);
+    @last_listed = ($folder, $call_count) if $is_checked;
+    return tell_use('listed', $folder);
   },
   create => sub {
     my ($path) = take_path(@_) or return;
@@ -182,8 +192,7 @@ my %CAPTURE_HANDLERS = (
   remove => sub {
     my ($path) = take_path(@_) or return;
     my (undef, $type, $real) = use_path($_[0], $path, 'removed', 0);
-    # Only an empty folder can be removed.
-    tell_use('listed', $real) if $type eq 'folder' && !$made{$real};
+    use_removed($real) if $type eq 'folder' && !$made{$real};
     delete $is_folder{$real};
     forget_paths() if $type eq 'link';
     return;

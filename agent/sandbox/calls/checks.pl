@@ -13,7 +13,7 @@ my $PACKAGE = qr{^(?|(.*/node(?:_modules|js)?/((?:@[^/]+/)?[^/]+?)(?:\.(?:js|jso
 my $SEARCHED = qr{/(?:s?bin|games)/[^/.][^/]*(?<!\.cfg|\.txt|_pth)\z|^(?!.*/glibc-hwcaps/).*/(?:lib|ruby/.*)[^/]*\.so[\d.]*\z|\.(?:pm|rb)\z};
 
 # The fields of `CommandChecks` in ../process-tree.ts. $own_path is emptied when the command has touched it.
-my ($home, $project, $own_path);
+my ($home, $project, $own_path, $umask);
 my (@checks, $check_bytes, %sources, %python_folders);
 # By the name of a program, library or package: whether any folder has it, and since when each path in the system folders has lacked it.
 my (%found, %unfound);
@@ -86,10 +86,19 @@ sub check_file {
   my ($size, $time) = (lstat $path)[7, 9];
   my $is_link = -l _;
   tell_use('deleted', $path) if $use eq 'removed' && !in_work($path) && !$told{"created $path"} && !$told{"replaced $path"};
-  return 1 if !$is_link && ($size || $time != $STAND_IN_TIME || $use eq 'replaced');
-  my $is_deleted = $use eq 'removed' && !$is_link;
-  tell_use($is_deleted ? 'deleted' : 'unsent', $path);
-  return $is_deleted;
+  return 1 if !$is_link && ($size || $time != $STAND_IN_TIME || $use eq 'replaced' && !in_work($path));
+  my $kind = $is_link ? 'unsent' : $use eq 'removed' ? 'deleted' : $use eq 'replaced' ? 'overwritten' : 'unsent';
+  tell_use($kind, $path);
+  return $kind ne 'unsent';
+}
+
+# As `revise_listing` of record.pl.
+sub revise_checks {
+  my ($folder, $count) = splice @last_listed;
+  return unless $call_count - $count < 4 && $_[0] =~ $PYTHON_ARCHIVE && $checks[-1] eq "listed\0$folder";
+  pop @checks;
+  delete $told{"listed $folder"};
+  tell_use('imported', $folder);
 }
 
 sub set_up_checks {
@@ -99,7 +108,7 @@ sub set_up_checks {
 
 # Begins the checks of a command, and returns the path of its standard input.
 sub start_checks {
-  (my $input_path, my $pattern, $home, $project, $own_path, my @input_flags) = @_;
+  (my $input_path, my $pattern, $home, $project, $own_path, $umask, my @input_flags) = @_;
   $system = $pattern && qr/$pattern/;
   forget_uses();
   forget_connections();

@@ -15,6 +15,7 @@ my $SWITCH_SECONDS = 3e-6;
 my $ROUTINE = qr{^/(?:proc|sys|dev|run|corpgrid|usr/(?:lib|share)/locale[^/]*|etc/ld\.so\.\w+)(?:/|\z)};
 my $ROUTINE_PART = qr{/(?:__pycache__|glibc-hwcaps|__init__\.[^/]*so\z)};
 my $SOFTWARE = qr{^/(?:usr|s?bin|lib[^/]*)/(?!local/(?:etc|share)/)};
+my $PYTHON_ARCHIVE = qr{/python\d+t?\.zip\z};
 # Where libraries find the local time zone. Some sandboxes set TZ to UTC instead.
 my $TIME_ZONE = qr{^/etc/(?:localtime|timezone)\z|/zoneinfo/UTC\z};
 
@@ -250,7 +251,7 @@ $HANDLERS{list} = sub {
 # importlib.metadata lists the script's folder, and turns at once to the next entry of sys.path, which is the standard library's archive.
 sub revise_listing {
   my ($folder, $count) = splice @last_listed;
-  delete $entries{"listed\0$folder"} if $call_count - $count < 4 && $_[0] =~ m{/python\d+t?\.zip\z};
+  delete $entries{"listed\0$folder"} if $call_count - $count < 4 && $_[0] =~ $PYTHON_ARCHIVE;
 }
 
 $HANDLERS{refuse} = sub { refused($_[1]) };

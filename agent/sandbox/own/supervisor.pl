@@ -83,7 +83,7 @@ $main = fork // die "cannot start a process: $!\n";
 if ($main == 0) {
   eval {
     setpgrp 0, 0;
-    umask 022;
+    umask($umask // 022);
     call('prctl', $PR_SET_NO_NEW_PRIVS, 1, 0, 0, 0);
     apply_landlock(@$landlock) if @$landlock;
     call('capset', pack('L2', $CAPABILITY_VERSION_3, 0), "\0" x 24);

@@ -14,6 +14,7 @@ import { isCapturedInAdvance } from '../pack/capture-obstacle.ts';
 import type { Captured, Repair } from '../pack/environment/packed-environment.ts';
 import { OWN_STDIN, packStdin } from '../pack/pack-stdin.ts';
 import { packTimes } from '../pack/pack-times.ts';
+import { withTimes } from '../pack/time-order.ts';
 import { type CaptureList, EMPTY_LIST, readCaptureList, writeCaptureList } from './capture-list.ts';
 import { baseOf, type CaptureBase } from './capture-base.ts';
 import { shortPath, summaryOf } from './capture-summary.ts';
@@ -22,6 +23,7 @@ import type { CheckedShard, Difference } from './checked-shard.ts';
 import { tryMarked } from './choose-repair.ts';
 import { withConsent, withMissed } from './consent.ts';
 import { type FirstUpload, trialObstacle } from './first-upload.ts';
+import type { Preset } from './preset-list.ts';
 import { renewList } from './renew-list.ts';
 import { SecretFiles } from './secret-files.ts';
 import { TRIAL_SECONDS, tryShard, tryToRepair } from './try-shard.ts';
@@ -36,6 +38,7 @@ const SECRET = 'looks secret; --input FILE sends it';
 export class JobCapture {
   readonly #first: FirstUpload;
   readonly #listName: string;
+  readonly #preset: Preset | undefined;
   readonly #secrets: SecretFiles;
   readonly #shownLines = new Set<string>();
   #base: CaptureBase;
@@ -44,23 +47,22 @@ export class JobCapture {
   #files: CapturedFiles | undefined;
   #stdin: ObjectRef | undefined;
 
-  constructor(first: FirstUpload, listName: string) {
+  constructor(first: FirstUpload, listName: string, preset?: Preset) {
     const { packing, job, view } = first;
-    const earlier = readCaptureList(listName);
+    const earlier = (packing.options.usesList ?? packing.options.captureHost !== undefined) ? readCaptureList(listName) : undefined;
     // The list of a Debian package's files changes with its version.
     const isOutdated =
       Boolean(earlier?.system.length) && (ifPossible(() => statSync('/var/lib/dpkg/status').mtimeMs) ?? 0) > (earlier?.triedAt ?? 0);
     const inputs = (job.inputs ?? []).flatMap((name) => ifPossible(() => realpathSync(path.resolve(packing.folder, name))) ?? []);
     this.#first = first;
     this.#listName = listName;
+    this.#preset = preset;
     this.#list = isOutdated ? undefined : earlier;
     // `capture` withholds the secrets in a folder from outside the project, because its input is new to the job.
     const named = inputs.flatMap((each) => (view.scope === undefined && !each.startsWith(`${first.workdir}/`) ? each : [each, `${each}/`]));
     this.#secrets = new SecretFiles(earlier?.cleared ?? [], named);
     const isWhole = view.scope === undefined || Boolean(this.#list?.system.length) || packing.options.again?.isWhole === true;
     this.#base = baseOf(first, this.#secrets, isWhole);
-    const { written } = first.disk;
-    first.disk.treatAsInputs([...(this.#list?.listed ?? []), ...(this.#list?.used ?? []).filter((each) => !written.includes(each))]);
   }
 
   get origin(): Captured['origin'] {
@@ -76,7 +78,7 @@ export class JobCapture {
     const renewed = this.#list && renewList(this.#list, base);
     const files = await CapturedFiles.select(
       base,
-      isCapturedInAdvance(job) ? await this.#tryFirst(renewed) : (renewed?.list ?? EMPTY_LIST),
+      isCapturedInAdvance(job) ? await this.#tryFirst(renewed) : this.#withPreset(renewed?.list ?? EMPTY_LIST),
     );
     const { list, tree } = files;
     if (isCapturedInAdvance(job)) {
@@ -85,8 +87,13 @@ export class JobCapture {
       const secrets = [...list.withheld, ...refused].filter((each) => this.#secrets.hasAt(each));
       packing.leftOut.push(...secrets.map((each) => ({ path: shortPath(each, capture), reason: SECRET })));
     }
-    await this.#announce(files, 'what earlier runs needed');
-    return this.#adopt(files);
+    await this.#announce(files, renewed === undefined ? 'what the command may look at' : 'what earlier runs needed');
+    return this.#adopt(files, renewed === undefined);
+  }
+
+  #withPreset(list: CaptureList): CaptureList {
+    const preset = this.#preset;
+    return preset === undefined ? list : { ...list, used: [...list.used, ...preset.used], listed: [...list.listed, ...preset.listed] };
   }
 
   readonly repair: Captured['repair'] = async (marked, signal, isEarly = false) => {
@@ -185,13 +192,13 @@ export class JobCapture {
   }
 
   /** Packs the files, and returns the fields of the job that has them. A repair and the next run get equal ones, as `cache` needs. */
-  async #adopt(files: CapturedFiles): Promise<Captured['changes']> {
+  async #adopt(files: CapturedFiles, isPreset = false): Promise<Captured['changes']> {
     const { spec, view, settings } = files.base;
     const isWhole = view.scope === undefined;
     const bundles = [...(spec.bundles ?? []), ...(await files.pack())];
     const flags = {
       hasUnsentInput: this.#stdin === undefined ? view.hasUnsentInput : undefined,
-      hasOuterFiles: (!isWhole && files.hasOuterFiles) || undefined,
+      [isPreset ? 'hasOuterNames' : 'hasOuterFiles']: (!isWhole && files.hasOuterFiles) || undefined,
       cuda: isWhole ? spec.resources?.gpu && files.cuda : undefined,
     };
     const native = { arch: [process.arch], ...(!isWhole && { os: ['linux'] }) };
@@ -201,19 +208,20 @@ export class JobCapture {
     return {
       bundles,
       env: { ...(isWhole && settings.variables), ...spec.env, ...captureVariable({ ...view, ...flags }) },
-      ...((isWhole || files.hasPrograms) && { constraints: Constraints.parse({ ...spec.constraints, ...native }) }),
+      ...((isWhole || (!isPreset && files.hasPrograms)) && { constraints: Constraints.parse({ ...spec.constraints, ...native }) }),
       ...(isWhole && { run: spec.run, environment: undefined }),
     } satisfies Partial<JobSpec>;
   }
 
   async #packRepair(files: CapturedFiles, shards: number[]): Promise<Repair> {
-    const { packing, job, view } = files.base;
+    const { packing, job, spec, view } = files.base;
     const { length } = packing.parts;
     const { environment: _environment, ...changes } = await this.#adopt(files);
     const times = takesFileTimes(job) || view.scope === undefined ? packTimes(packing) : undefined;
     const input = packing.parts.slice(0, length).flatMap(({ objects }) => objects.filter(({ ref }) => ref === this.#stdin));
+    const env = withTimes(packing, { cache: spec.cache, env: changes.env }, times?.ref);
     return {
-      request: { ...changes, shards, fileTimes: times?.ref, stdin: this.#stdin },
+      request: { ...changes, env, shards, fileTimes: times?.ref, stdin: this.#stdin },
       objects: [...input, ...packing.parts.slice(length).flatMap((part) => part.objects), ...(times === undefined ? [] : [times])],
       origin: this.origin,
     };

@@ -72,3 +72,14 @@ export function tryNext(name: string, shard: number, packedAt: number): boolean 
   writeCaptureList(name, { ...list, nextShard: shard });
   return true;
 }
+
+const listingName = (root: string, run: string | readonly string[] = []): string => cacheName('lists', root, [run].flat().join(' '));
+
+/** Whether a shard of this command has listed the project's folder, so that the name of the downloads matters to it. */
+export function listsProject(root: string, run: string | readonly string[] | undefined): boolean {
+  return readScan(listingName(root, run)) !== null;
+}
+
+export function rememberListing(root: string, command: string | undefined): void {
+  writeScan(listingName(root, command), 'true');
+}

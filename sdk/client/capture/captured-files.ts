@@ -42,9 +42,10 @@ export class CapturedFiles {
   }
 
   /** Whether a shard with these files would not have this miss. */
-  readonly provides = ({ kind, location, named }: Difference): boolean => {
+  readonly provides = ({ kind, location, named, isDeleted }: Difference): boolean => {
     // `find` enters the stand-in of a link to a folder, but not the link.
     if (kind === 'listing') return this.#complete.has(location) || this.tree.links.has(location);
+    if (isDeleted) return this.tree.has(location);
     if (kind === 'software' && this.list.system.length === 0) return false;
     const has = (entry: ReturnType<UserDisk['entryAt']>): boolean =>
       typeof entry === 'object' && (this.tree.has(entry.real) || this.standIns.entries.get(entry.real) === 'folder');

@@ -8,6 +8,7 @@ import { linkProblem } from '#runtime/files/relative-path.ts';
 
 import { SystemTree } from '../installed/system-tree.ts';
 import { pathBelow } from '../pack/find-inputs.ts';
+import { folderEntry } from '../pack/walk-files.ts';
 import type { Tree } from '../pack/walk-tree.ts';
 import type { CaptureBase } from './capture-base.ts';
 import type { CaptureList } from './capture-list.ts';
@@ -39,7 +40,8 @@ export async function selectFiles({ packing, inputs, capture, secrets, maySend }
   for (const folder of list.packages) await walk(folder, NESTED);
   if (list.hasBytecode) addBytecode(tree);
   for (const location of [...list.used, ...list.widened.flatMap((folder) => visibleFilesIn(folder))]) tree.add(location);
-  for (const location of [capture.scope === undefined ? '/etc/localtime' : [], capture.workdir].flat()) tree.follow(location);
+  for (const location of [capture.scope === undefined ? '/etc/localtime' : [], capture.workdir, capture.enteredPath ?? []].flat())
+    tree.follow(location);
   for (const input of inputs) await walk(tree.follow(input) ?? input);
   const realHome = capture.scope === undefined ? tree.follow(capture.home) : ifPossible(() => realpathSync(capture.home));
   if (realHome !== undefined && list.listed.includes(realHome)) checkHome(tree, realHome, list.listed);
@@ -114,7 +116,9 @@ export function treesOf({ packing, workdir, view, sent }: CaptureBase, tree: Sys
   // A folder comes after those in it.
   for (const location of [...tree.folders].reverse()) {
     const place = placeOf(location);
-    if (!parents.has(location)) place?.tree.others.push({ type: 'folder', path: place.path });
+    if (place === undefined) continue;
+    const entry = folderEntry(place.path, place.tree === trees.project ? lstatSync(location).mode : 0o755);
+    if (!parents.has(location) || entry.mode !== undefined) place.tree.others.push(entry);
   }
   return trees;
 }

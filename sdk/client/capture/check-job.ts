@@ -6,6 +6,7 @@ import type { GridClient } from '../grid-client.ts';
 import { type Missed, printable } from '../missed/miss.ts';
 import type { JobOrigin } from '../pack/job-origin.ts';
 import { shardReportsOf } from '../results/fetch-results.ts';
+import { rememberListing } from './capture-list.ts';
 import { ShardChecker } from './check-shards.ts';
 import { type CheckedShard, type Difference, isRemarkable } from './checked-shard.ts';
 import { describeChecks } from './describe-checks.ts';
@@ -20,6 +21,7 @@ export async function checkJob(
   given?: JobWatchRecord,
 ): Promise<{ record: JobWatchRecord; shards: CheckedShard[] }> {
   const record = given ?? (await retrying(() => client.watchRecord(job.id, signal), signal));
+  if (record.observations.some(({ kind }) => kind === 'listed')) rememberListing(origin.root, origin.command);
   // The merged record shows at once that most jobs have missed nothing. An input that has moved is compared for each shard.
   if (origin.moved.length + checkMerged(record, origin).length === 0) return { record, shards: [] };
   const checker = new ShardChecker(origin);

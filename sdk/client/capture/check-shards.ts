@@ -142,8 +142,9 @@ export class ShardChecker {
   }
 
   #compare([kind, subject, detail]: Observation): Found {
-    const { scope, needsOwnFile, emptyInput } = this.#origin;
+    const { root, scope, needsOwnFile, emptyInput, hidesDownloads } = this.#origin;
     if (kind === 'input') return emptyInput === 'empty' ? undefined : (emptyInput ?? differenceAt(kind, ''));
+    if (kind === 'listed') return hidesDownloads ? differenceAt('listing', root) : undefined;
     if (kind === 'deleted') return this.#deletedAt(subject);
     if (kind === 'untouched') return needsOwnFile === true ? differenceAt(kind, '') : undefined;
     if (kind === 'connection') return scope !== 'project' && mayAnswer(subject, this.disk) ? differenceAt(kind, subject) : undefined;
@@ -155,7 +156,9 @@ export class ShardChecker {
 
   #deletedAt(subject: string): Found {
     const named = this.#origin.applies ? this.#locate(subject) : undefined;
-    return named !== undefined && pathBelow(this.#origin.root, named) ? this.#compareEntry('unsent', named, '') : undefined;
+    const isInProject = named !== undefined && pathBelow(this.#origin.root, named) && this.disk.entryAt(named) !== undefined;
+    const found = isInProject ? this.#compareEntry('unsent', named, '') : undefined;
+    return typeof found === 'object' ? { ...found, isDeleted: true } : found;
   }
 
   /** The local path of one in a record. */
@@ -186,8 +189,8 @@ export class ShardChecker {
     const { real: location, stats } = entry;
     if (belongsToMachine(location) || !isOrdinary(stats)) return undefined;
     if (kind === 'listing') return this.#listsEqually(location, detail) ? undefined : { kind, location, named };
-    // Locally too, the command would have replaced the file.
-    if (kind === 'replaced' && stats.isFile()) return undefined;
+    // Locally too, the command would have replaced the file, but only one that was sent can be replaced in the project.
+    if (kind === 'replaced' && stats.isFile()) return this.#deletedAt(named);
     // A capture's trial has seen the earlier downloads, but nothing shows whether a plain job appends to one.
     const isWritten =
       this.#origin.scope === undefined ? this.disk.isWrittenByCli(location) : stats.isFile() && this.disk.written.includes(location);

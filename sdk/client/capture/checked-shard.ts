@@ -14,6 +14,8 @@ export interface Difference {
   /** The real path, and the one that the shard has reported, which may lead through links that it lacked. */
   readonly location: string;
   readonly named: string;
+  /** The shard has deleted its stand-in, so that only the entry itself helps. */
+  readonly isDeleted?: true;
 }
 
 export interface CheckedShard extends Pick<ShardReport, 'shard' | 'seconds'> {

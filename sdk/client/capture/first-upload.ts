@@ -1,4 +1,4 @@
-import { realpathSync } from 'node:fs';
+import { fstatSync, realpathSync, statSync } from 'node:fs';
 import path from 'node:path';
 
 import type { Capture } from '#contract/environments/capture.ts';
@@ -64,20 +64,29 @@ export function trialObstacle({ packing, job, view, workdir, environment }: Give
   return captureObstacle(packing, job);
 }
 
+/** Whether a repair may repeat the job's shards. */
+export function isRepeatable({ packing: { options }, job, spec }: GivenUpload): boolean {
+  return !hasEffects(spec) && job.notify === undefined && options.isScheduled !== true && options.isLocal !== true;
+}
+
+/** Whether the job has files of earlier jobs or of a bucket, which the local folder lacks. */
+export function hasGridFiles({ from, buckets }: JobSpec): boolean {
+  return (from ?? buckets?.inputs ?? buckets?.each) !== undefined;
+}
+
 /**
- * What shards do not see unless a trial has used it: the files that this run writes, such as its log, and for some jobs the earlier downloads.
- * Those would change the key of a job with `cache` at its second run, and make a job fail that searches its project and cannot be repaired.
- * Other jobs get their names, like those of any unsent file.
+ * What shards never see: the files that this run creates, and the one that gets its messages. A cached job with files from the grid does
+ * not see the earlier downloads either, which would change its key at each second run.
  */
-function hiddenPaths(given: GivenUpload): string[] {
-  const { packing, job, spec, workdir } = given;
-  const { written, options } = packing;
-  const isRepeatable = !hasEffects(spec) && job.notify === undefined && options.isScheduled !== true && options.isLocal !== true;
-  const hidesDownloads = job.cache === true || !isRepeatable || trialObstacle(given) !== undefined;
-  return [...written].flatMap(([location, { destination, reason }]) => {
-    if (reason === REASONS.written) return location;
-    return hidesDownloads && (isCapturedInAdvance(job) ? location === destination : path.dirname(location) === workdir) ? location : [];
-  });
+function hiddenPaths({ packing, spec, workdir }: GivenUpload): string[] {
+  const isOfThisRun = (location: string): boolean => {
+    const stats = ifPossible(() => statSync(location));
+    return !stats?.size || stats.ino === ifPossible(() => fstatSync(2).ino);
+  };
+  const hidesDownloads = spec.cache === true && hasGridFiles(spec);
+  return [...packing.written].flatMap(([location, { reason }]) =>
+    (reason === REASONS.written && isOfThisRun(location)) || (hidesDownloads && path.dirname(location) === workdir) ? location : [],
+  );
 }
 
 export function firstUploadOf(given: GivenUpload): FirstUpload {

@@ -10,13 +10,14 @@ import { readScan, removeScan, writeScan } from '#runtime/files/scan-cache.ts';
 
 import { isCapturedInAdvance } from '../pack/capture-obstacle.ts';
 import type { Captured, Capturing, PackedEnvironment } from '../pack/environment/packed-environment.ts';
-import { REASONS } from '../pack/left-out.ts';
+import type { JobOrigin } from '../pack/job-origin.ts';
 import type { PackedObject } from '../pack/packed-object.ts';
 import type { Packing } from '../pack/packing.ts';
 import { isFolder } from '../pack/walk-files.ts';
 import type { JobCapture } from './capture-job.ts';
-import { cacheName } from './capture-list.ts';
+import { cacheName, listsProject } from './capture-list.ts';
 import { builtPrefixes, type FirstUpload, firstUploadOf, recipeOf } from './first-upload.ts';
+import { presetOf } from './preset-list.ts';
 import { packStandIns, restoredLinks, selectStandIns } from './stand-ins.ts';
 import { UserDisk } from './user-disk.ts';
 import { deactivated, userSettings } from './user-settings.ts';
@@ -39,7 +40,10 @@ export function startView(packing: Packing, job: FileWork, environment: PackedEn
     work: job,
     async complete(spec, shardFiles): Promise<Captured> {
       const first = firstUploadOf({ packing, job, spec, workdir, home: local['HOME'] ?? homedir(), view, shardFiles, environment });
-      const open = async (): Promise<JobCapture> => new (await import('./capture-job.ts')).JobCapture(first, listName);
+      const isChecked = packing.isChecked({ ...job, watch: undefined });
+      const isRemembered = (options.usesList ?? options.captureHost !== undefined) && isChecked && readScan(listName) !== null;
+      const preset = packing.isChecked(job) ? presetOf(first) : undefined;
+      const open = async (): Promise<JobCapture> => new (await import('./capture-job.ts')).JobCapture(first, listName, preset);
       const origin = {
         captureList: listName,
         outFolders: [...first.disk.written],
@@ -47,13 +51,9 @@ export function startView(packing: Packing, job: FileWork, environment: PackedEn
         replaced: builtPrefixes(first),
         recipe: recipeOf(first, settings),
       };
-      const isRemembered =
-        (options.usesList ?? options.captureHost !== undefined) &&
-        packing.isChecked({ ...job, watch: undefined }) &&
-        readScan(listName) !== null;
       const { length } = packing.parts;
       try {
-        const capture = isRemembered && options.again === undefined ? await open() : undefined;
+        const capture = (isRemembered || preset !== undefined) && options.again === undefined ? await open() : undefined;
         const changes = await capture?.inAdvance();
         if (capture && changes)
           return { changes, objects: settings.objects, origin: { ...origin, ...capture.origin }, repair: capture.repair };
@@ -63,13 +63,13 @@ export function startView(packing: Packing, job: FileWork, environment: PackedEn
         packing.parts.length = length;
         removeScan(listName);
       }
-      const objects = options.again === undefined ? chooseNames(first) : [];
+      const { objects, hidesDownloads }: Names = options.again === undefined ? chooseNames(first) : { objects: [] };
       const bundles = objects[0] && [...(spec.bundles ?? []), { object: objects[0].ref, readOnly: true }];
       let capture: JobCapture | undefined;
       return {
         changes: { env: { ...spec.env, ...captureVariable(view) }, ...(bundles && { bundles }) },
         objects: [...objects, ...settings.objects],
-        origin,
+        origin: { ...origin, hidesDownloads },
         repair: async (...order) => (capture ??= await open()).repair(...order),
       };
     },
@@ -83,23 +83,26 @@ function programOf({ run = [], cache }: FileWork, workdir: string): unknown {
   return script < 0 || cache === true ? run : words.slice(0, script + 1);
 }
 
+type Names = { readonly objects: PackedObject[] } & Pick<JobOrigin, 'hidesDownloads'>;
+
 /** A job with `cache` has fewer names, except while all are those of the last run without it, whose results it can then reuse. */
-function chooseNames(first: FirstUpload): PackedObject[] {
-  const { job, spec, workdir, home } = first;
+function chooseNames(first: FirstUpload): Names {
+  const { packing, job, spec, workdir, home } = first;
   const scan = cacheName('names', workdir, job.run);
   const earlier = readScan(scan);
-  if (spec.cache === true && earlier === null) return namesOf(first);
   const digestOf = (objects: readonly PackedObject[]): string => objects[0]?.ref.sha256 ?? '';
   if (spec.cache !== true) {
-    const all = namesOf(first);
-    if (digestOf(all) !== earlier) writeScan(scan, digestOf(all));
-    return all;
+    const objects = namesOf(first);
+    if (digestOf(objects) !== earlier) writeScan(scan, digestOf(objects));
+    return { objects };
   }
   // The last run has seen the present downloads, unless it has made them.
-  const isOfThisRun = (location: string): boolean => first.packing.written.get(location)?.reason === REASONS.written;
-  const candidates = [first.disk, new UserDisk(workdir, home, first.disk.written.filter(isOfThisRun), undefined, job.exclude)];
-  const variants = candidates.map((disk) => namesOf({ ...first, disk, spec: { ...spec, cache: undefined } }));
-  return variants.find((all) => digestOf(all) === earlier) ?? namesOf(first);
+  const withoutDownloads = new UserDisk(workdir, home, [...packing.written.keys()], undefined, job.exclude);
+  for (const disk of earlier === null ? [] : [first.disk, ...(listsProject(workdir, job.run) ? [] : [withoutDownloads])]) {
+    const objects = namesOf({ ...first, disk, spec: { ...spec, cache: undefined } });
+    if (digestOf(objects) === earlier) return { objects, hidesDownloads: disk === withoutDownloads || undefined };
+  }
+  return { objects: namesOf(first) };
 }
 
 /** The bundle of stand-ins, unless every folder lists in a shard as it does here. */

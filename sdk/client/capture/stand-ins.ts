@@ -12,16 +12,16 @@ import type { SystemTree } from '../installed/system-tree.ts';
 import { isCapturedInAdvance } from '../pack/capture-obstacle.ts';
 import { pathBelow } from '../pack/find-inputs.ts';
 import { bytesObject, type PackedObject } from '../pack/packed-object.ts';
-import { isFolder } from '../pack/walk-files.ts';
+import { folderEntry, isFolder } from '../pack/walk-files.ts';
 import type { CaptureList } from './capture-list.ts';
-import type { FirstUpload } from './first-upload.ts';
+import { type FirstUpload, hasGridFiles, isRepeatable } from './first-upload.ts';
 
 /** Gives a folder the names of all its present entries, so that it lists in a shard as it does here. */
 
 const EMPTY = sha256Of(new Uint8Array());
 /** For a folder that no trial has listed. */
 const MAX_UNLISTED_NAMES = 1000;
-const MODULE_FILE = /^[^.]+\.(py|pyc|([\w-]+\.)?so)$/;
+const MODULE_FILE = /^[^.]+\.(py|pyc|([\w-]+\.)?so)$|\.(dist|egg)-info$/;
 
 export interface StandIns extends Pick<CaptureIndex, 'complete' | 'importable'> {
   /** By their absolute paths. */
@@ -53,12 +53,14 @@ export function selectStandIns(
   if (!packing.isChecked(job)) return found;
   // The stand-ins have folders of their own.
   let room = (MAX_FILE_SET_ENTRIES - (tree === undefined ? 0 : tree.files.size + tree.links.size + tree.folders.size)) / 2;
-  // The names are part of the cache's key, so a cached job gets only those that it is known to need. That is never known
-  // of a job with files from the grid, which no trial can run.
-  const isCached = spec.cache === true && (spec.from ?? spec.buckets?.inputs ?? spec.buckets?.each) === undefined;
+  // The names are part of the cache's key, so a cached job gets only those that it is known to need, if a repair can add the others.
+  const isKeyed = spec.cache === true && !hasGridFiles(spec);
+  const isCached = isKeyed && isRepeatable(first);
+  // Downloads would change that key at each second run. A shard reports its listing of a folder that has them, or will.
+  const downloadFolders = new Set(isKeyed ? Array.from(packing.written.keys(), (location) => path.dirname(location)) : []);
   const own = new Set(isCached ? shardFiles.map(({ location }) => location) : []);
   const tried = new Set([...listed, ...imported].filter((folder) => folder === '/' || tree?.folders.has(folder)).sort());
-  const whole = new Set(isCached ? listed : tried);
+  const whole = new Set(isKeyed ? listed : tried);
   const isBare = job.workdir === false || !isFolder(path.resolve(packing.folder, job.workdir ?? '.'));
   const folders = new Set([...(isBare || isCapturedInAdvance(job) ? [] : [workdir]), ...tried]);
   // A step gets such a file from its source.
@@ -73,12 +75,15 @@ export function selectStandIns(
     const isGiven = (location: string): boolean => sent.has(location) || (others.has(location) && !shardFolders.has(location));
     for (const { entry, location } of isCapturedInAdvance(job) || pathBelow(workdir, folder) === null ? [] : entries) {
       if (!entry.isDirectory()) continue;
-      if (!isCached && (downloads.has(folder) || packing.written.has(location))) downloads.add(location);
+      if (!isKeyed && (downloads.has(folder) || packing.written.has(location))) downloads.add(location);
       if (isGiven(location) || shardFolders.has(location) || downloads.has(location)) folders.add(location);
     }
     const hasPython = entries.some(({ entry }) => entry.name.endsWith('.py')) || (folder === workdir && /python/.test(String(job.run)));
     if (isCached && !tried.has(folder) && !hasPython) continue;
-    const all = entries.filter(({ entry, location }) => !tree?.has(location) && !isGiven(location) && !isStale(entry, location));
+    const omitsDownloads = downloadFolders.has(folder) && !whole.has(folder);
+    const isOmitted = (entry: Dirent, location: string): boolean =>
+      isStale(entry, location) || (omitsDownloads && packing.written.has(location));
+    const all = entries.filter(({ entry, location }) => !tree?.has(location) && !isGiven(location) && !isOmitted(entry, location));
     const isWhole = whole.has(folder) || (!isCached && all.length <= MAX_UNLISTED_NAMES);
     const unsent = isWhole ? all : all.filter(({ entry, location }) => isImportable(entry) && (entry.isFile() || !own.has(location)));
     const isValid = (location: string): boolean =>
@@ -93,7 +98,7 @@ export function selectStandIns(
       else if (hasLinks) tree?.add(location);
       else found.entries.set(location, 'link');
     }
-    (isWhole ? found.complete : found.importable).push(folder);
+    (isWhole && !omitsDownloads ? found.complete : found.importable).push(folder);
   }
   return found;
 }
@@ -126,8 +131,11 @@ export function packStandIns(
   const listed = [file(CAPTURE_INDEX, index.length, sha256Of(index))];
   for (const [location, type] of entries) {
     const name = STAND_INS + inShard(first, location);
-    if (type !== 'link') listed.push(type === 'file' ? file(name, 0, EMPTY) : { type, path: name });
-    if (type === 'folder') first.packing.times.set(name, ifPossible(() => lstatSync(location).mtimeMs) ?? 0);
+    if (type === 'file') listed.push(file(name, 0, EMPTY));
+    if (type !== 'folder') continue;
+    const { mode = 0o755, mtimeMs = 0 } = ifPossible(() => lstatSync(location)) ?? {};
+    listed.push(folderEntry(name, mode));
+    first.packing.times.set(name, mtimeMs);
   }
   return bytesObject(Buffer.concat([encodeListing(sortEntries(listed)), index]));
 }

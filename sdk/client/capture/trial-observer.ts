@@ -57,6 +57,8 @@ export class TrialObserver {
   readonly onUse = (kind: string, location: string): void => {
     const { listed, imported } = this.#found;
     if (kind === 'created' || kind === 'replaced') this.#written.add(location);
+    // A shard needs the file for its replacement to be applied.
+    if (kind === 'replaced' && this.#awaited.includes(location)) this.#use(location);
     if (kind === 'missing' || kind === 'created' || kind === 'replaced') return this.#tryName(location);
     // Its stand-in can be removed as well, unless a shard needs the file for its deletion to be applied.
     if (kind === 'removed' && listed.has(path.dirname(location)) && !this.#awaited.includes(location)) return;

@@ -25,7 +25,8 @@ const CUT_REPAIR_SECONDS = 600;
 
 /** A trial is a whole capture in any scope. Of the job's bundles it needs only inputs that have another path in a shard. */
 function trialSpec({ packing, job, spec, view, workdir, shardFiles, ownFiles }: CaptureBase): JobSpec {
-  const { capture, variables } = userSettings(workdir, job, packing.options.variables ?? process.env);
+  const { capture: settings, variables } = userSettings(workdir, job, packing.options.variables ?? process.env);
+  const capture = { ...settings, ...packing.options.inputView, ...(spec.stdin && { hasUnsentInput: undefined }) };
   // A plain job's shards get no caches, so they need what a program uses to fill them.
   const coldCache = isCapturedInAdvance(job) ? {} : { XDG_CACHE_HOME: `${capture.home}/.cache/corpgrid-trial` };
   const env =
@@ -49,7 +50,7 @@ export async function tryShard(
   order: Omit<TrialOrder, 'named' | 'exclude'>,
   signal?: AbortSignal,
 ): Promise<{ list: CaptureList; trial: TrialResult }> {
-  const { packing, job, spec, view, workdir, disk, secrets, shardFiles } = base;
+  const { packing, job, spec, view, workdir, secrets, shardFiles } = base;
   const triedAt = Date.now();
   const objects = packing.parts.flatMap((part) => part.objects);
   // Each shard brings its own file or folder, with any secrets in it.
@@ -61,7 +62,6 @@ export async function tryShard(
     signal,
   );
   if (all === undefined) throw new Error('a trial needs a host');
-  disk.treatAsInputs([...all.files, ...all.listed]);
   const moved = own && movedFile(path.join(workdir, own.path), own.location);
   const isOwn = (location: string): boolean => own !== undefined && pathBelow(path.join(workdir, own.path), location) !== null;
   const isOuter = (location: string): boolean => pathBelow(workdir, location) === null;

@@ -21,7 +21,7 @@ export function isOrdinary(entry: Dirent | Stats): boolean {
 
 /** The disk whose answers a shard must get: all local drives, and those of the project and the home folder. */
 export class UserDisk extends LocalDisk {
-  #written: ReadonlySet<string>;
+  readonly #written: ReadonlySet<string>;
   readonly #workdir: string;
   readonly #excludes: ((name: string) => boolean) | undefined;
 
@@ -52,7 +52,7 @@ export class UserDisk extends LocalDisk {
     return Boolean(name) && this.#excludes?.(isFolder(location) ? `${name}/` : `${name}`) === true;
   }
 
-  /** Whether this path is in the CLI's own results in the project, or in its cache. Neither is captured. */
+  /** Whether this run writes to this path of the project, or it is in the CLI's cache. Neither is captured. */
   isWrittenByCli(location: string): boolean {
     const folder = path.dirname(location);
     return this.#written.has(location) || (folder !== location && this.isWrittenByCli(folder));
@@ -60,12 +60,6 @@ export class UserDisk extends LocalDisk {
 
   get written(): readonly string[] {
     return [...this.#written];
-  }
-
-  /** Earlier results that a trial has read or listed are the program's input, like any other file. */
-  treatAsInputs(locations: readonly string[]): void {
-    const isUsed = (each: string): boolean => isFolder(each) && locations.some((location) => `${location}/`.startsWith(`${each}/`));
-    this.#written = new Set(this.written.filter((each) => each === SCANS || !isUsed(each)));
   }
 
   /** The entries of a real folder that a shard must see. Undefined if it cannot be listed. */

@@ -58,13 +58,17 @@ function stackBytes(): number | null {
 }
 
 /** A plain job gets the default for each value that no sandbox can have, such as a path of Windows. */
-function placeOf(workdir: string, home: string, scope: Capture['scope']): Capture {
+function placeOf(workdir: string, entered: string, home: string, scope: Capture['scope']): Capture {
+  const [, umask] = /^Umask:\s+(\d+)/m.exec(ifPossible(() => readFileSync('/proc/self/status', 'utf8')) ?? '') ?? [];
   const user = Capture.shape.user.safeParse(ifPossible(() => userInfo().username)).data ?? PROJECT_SCOPE.user;
   const place = {
     workdir: Capture.shape.workdir.safeParse(workdir).data ?? PROJECT_SCOPE.workdir,
     user,
     home: Capture.shape.home.safeParse(home).data ?? PROJECT_SCOPE.home,
     stackBytes: stackBytes(),
+    ...(umask !== undefined && umask !== '0022' && { umask: Number.parseInt(umask, 8) }),
+    ...(entered !== workdir &&
+      ifPossible(() => realpathSync(entered)) === workdir && { enteredPath: Capture.shape.enteredPath.safeParse(entered).data }),
   };
   if (scope !== undefined) return { scope, platform: process.platform, ...place };
   if (place.workdir === workdir && place.home === home) return place;
@@ -112,7 +116,7 @@ export function userSettings(workdir: string, job: FileWork, local: Variables, s
   if (scope === 'project') return { capture: PROJECT_SCOPE, variables: {}, objects: [], withheld: [], leftOut: new Map() };
   const { env = {}, secrets = [], network } = job;
   const home = local['HOME'] ?? homedir();
-  const place = placeOf(workdir, home, scope);
+  const place = placeOf(workdir, local['PWD'] ?? workdir, home, scope);
   const isOwn = (name: string, value: string): boolean =>
     OF_THIS_MACHINE.test(name) ||
     OF_THIS_MACHINE_BY_VALUE.test(`${name}=${value}`) ||
@@ -140,13 +144,12 @@ export function userSettings(workdir: string, job: FileWork, local: Variables, s
   const foreign =
     process.platform === 'linux' ? [] : shared.filter(([name, value]) => !/^(PATH|SHELL)$/.test(name) && namesOuterPath(value, place));
   const indexes = Object.keys(local).filter((name) => ARRAY_INDEX.test(name) && !(name in env));
-  const { PWD = workdir, TMPDIR = '/tmp' } = local;
+  const { TMPDIR = '/tmp' } = local;
   const reasons = [
     ['looks secret; --secret gives a job one', secret],
     ['differs in each run, which would defeat the cache; --env sends it', changing],
     ['is too large; define it in the script', tooLarge],
     ['names a folder of this machine; shards use /tmp', TMPDIR === '/tmp' || 'TMPDIR' in env ? [] : ['TMPDIR']],
-    ['leads through a link; shards get the real path', PWD !== workdir && ifPossible(() => realpathSync(PWD)) === workdir ? ['PWD'] : []],
   ] as const;
   return {
     objects: files === undefined ? [] : [files],

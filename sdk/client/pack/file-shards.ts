@@ -251,6 +251,7 @@ export async function packFileTable(
     const folder = file.path.slice(0, file.path.lastIndexOf('/') + 1);
     if (placeFiles && !modesByFolder.has(folder)) modesByFolder.set(folder, modesAbove(packing, file));
     if (file.set === undefined && modesByFolder.get(folder)) row.folderModes = modesByFolder.get(folder);
+    if (placeFiles && packing.timeOrder) row.timeOrder = packing.timeOrder.of(file.set?.files ?? [file]);
     if (file.set !== undefined) row.extract = true;
     else if (placeFiles) packing.times.set(file.path, file.modifiedMs);
     const pack = file.size === 0 ? undefined : (packByFirstFile.get(file) ?? shared);

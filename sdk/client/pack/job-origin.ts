@@ -27,6 +27,8 @@ export const JobOrigin = z.object({
   /** For each input that is not at the same path below `root`: its path in a shard, and its local path. */
   moved: z.array(z.tuple([z.string(), z.string()])),
   outFolders: z.array(z.string()),
+  /** The shards lack the names of the earlier downloads, although they take the project's listing for complete. */
+  hidesDownloads: z.literal(true).optional(),
   /** The lines about what was not sent, for shards that could not be checked. */
   leftOut: z.array(z.string()).optional(),
   /** The user has said that the shards get no working directory, or one from an archive. */

@@ -13,6 +13,7 @@ import { listed } from './amounts.ts';
 import { excludedBy } from './excluded.ts';
 import { type LeftOut, unreadableReason } from './left-out.ts';
 import { hashedObject, type PackedObject } from './packed-object.ts';
+import type { TimeOrder } from './time-order.ts';
 import type { FoundFile } from './found-file.ts';
 
 /** Has the grid build an environment before the job is submitted. Its methods reject with a GridError if that is impossible. */
@@ -173,6 +174,8 @@ export class Packing {
   readonly times = new Map<string, number>();
   /** A part of the command or its scripts that appears to depend on the times of files. */
   timeReader: string | undefined;
+  /** For a cached job that starts a build tool. */
+  timeOrder: TimeOrder | undefined;
   /** Wall clock, ms: before any file was looked at. */
   readonly startedAt = Date.now();
   /** The current step, for progress reports. */

@@ -1,10 +1,10 @@
-import { chmodSync, lstatSync, realpathSync } from 'node:fs';
+import { chmodSync, lstatSync, readlinkSync, realpathSync } from 'node:fs';
 import { isAbsolute, join, resolve } from 'node:path';
 
 import { isOver } from '#contract/api/job-status.ts';
 import type { JobSummary } from '#contract/api/live.ts';
 import { shardLabel, type ShardReport, unverifiedTest } from '#contract/api/shard-reports.ts';
-import { OUTER_OUTPUTS } from '#contract/environments/capture.ts';
+import { CAPTURED_ROOT, OUTER_OUTPUTS } from '#contract/environments/capture.ts';
 import { ABSENT, type Change, filesOf, FOLDER, type Item, versionOf } from '#contract/exec/workspace.ts';
 import { ifPossible } from '#runtime/errors.ts';
 import { type Entry, type FileEntry, inputModeOf, modeOf } from '#runtime/files/file-entry.ts';
@@ -74,7 +74,10 @@ export async function applyJob(client: GridClient, job: JobSummary, folder: stri
         const inputsOfShard = inputs.get(source) ?? (await inputsOf(client, source, signal));
         inputs.set(source, inputsOfShard);
         const inputAt = await inputsOfShard.of(shard);
-        const versionAt = (path: string): string => versionOf(inputAt(path));
+        const versionAt = (path: string): string =>
+          isOuterLink(inputAt(`${CAPTURED_ROOT}${origin?.root ?? folder}/${path}`), join(folder, path))
+            ? local.versionAt(path)
+            : versionOf(inputAt(path));
         const hashAt = (path: string): string | undefined => versionAt(path).split(' ').at(-1);
         const deletedByHash = new Map(deleted.map((path) => [hashAt(path), path]));
         const places = new Map<unknown, string>(entries.map((entry) => [entry.type === 'file' ? entry.sha256 : null, entry.path]));
@@ -165,8 +168,8 @@ export async function applyJob(client: GridClient, job: JobSummary, folder: stri
 async function unsentDeletions(client: GridClient, job: string, root: string, folder: string, all: readonly Change[]): Promise<Refusal[]> {
   const written = new Set(all.map(({ path }) => path));
   const disk = new LocalDisk(folder);
-  return (await client.watchRecord(job)).observations.flatMap(({ kind, subject }) => {
-    if (kind !== 'deleted') return [];
+  return (await client.watchRecord(job)).observations.flatMap(({ kind, subject, detail }) => {
+    if (kind !== 'deleted' || detail === 'overwritten') return [];
     const path = pathBelow(root, resolve(root, subject)) ?? subject;
     const why = isAbsolute(path)
       ? 'is outside the project. Delete it yourself'
@@ -174,6 +177,12 @@ async function unsentDeletions(client: GridClient, job: string, root: string, fo
     const isKept = !written.has(path) && typeof disk.entryAt(resolve(folder, path)) === 'object';
     return isKept ? { path, reason: `the command deleted it, but it ${why}` } : [];
   });
+}
+
+/** A job has a link that leads out of the project among its captured files, with a relative target. */
+function isOuterLink(sent: Entry | undefined, location: string): boolean {
+  if (sent?.type !== 'link') return false;
+  return resolve(location, '..', sent.target) === ifPossible(() => resolve(location, '..', readlinkSync(location)));
 }
 
 /** Two such changes with equal contents may be two appends. */

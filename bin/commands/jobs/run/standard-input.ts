@@ -1,7 +1,9 @@
 import { once } from 'node:events';
-import { fstatSync, statSync } from 'node:fs';
+import { fstatSync, type Stats, statSync } from 'node:fs';
 import { Socket } from 'node:net';
+import { devNull } from 'node:os';
 import { addAbortSignal } from 'node:stream';
+import { isatty } from 'node:tty';
 
 import { note } from '#bin/terminal/print.ts';
 import type { InputView } from '#contract/environments/capture.ts';
@@ -42,9 +44,15 @@ export function inputViewOf({ stdin, csv, jsonl, lines, cache }: JobFlags): Inpu
   const inputType = input.isFIFO() && !isChannel() ? 'pipe' : 'file';
   if (stdin === true) return { inputType };
   if (isChannel()) return { hasUnsentInput: true };
+  if (isEndlessDevice(input)) return { inputType: 'pipe', hasUnsentInput: true };
   if (!input.isFIFO() && !input.isFile()) return {};
   if (input.isFile() ? input.size === 0 : hasPipeEnded()) return { inputType };
   return { inputType, hasUnsentInput: true, ...(input.isFile() && { inputBytes: cache === true ? CACHED_INPUT_BYTES : input.size }) };
+}
+
+/** Such as /dev/urandom. */
+function isEndlessDevice(input: Stats): boolean {
+  return process.platform !== 'win32' && input.isCharacterDevice() && !isatty(0) && input.rdev !== statSync(devNull).rdev;
 }
 
 /** Whether the input is what programs give a child whether or not they have anything to send. Only then is a shard's stand-in empty. */

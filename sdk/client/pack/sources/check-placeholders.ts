@@ -6,7 +6,8 @@ import { fillPlaceholders, placeholdersIn, resolverOf } from '#contract/jobs/pla
 import { placeholderNames, templatesOf } from '#contract/jobs/shard-command.ts';
 import { FILE_NAMES } from '#contract/jobs/shard-table.ts';
 import { nearest } from '#contract/unknown-fields.ts';
-import { GridError } from '#runtime/errors.ts';
+import { GridError, ifPossible } from '#runtime/errors.ts';
+import { statSync } from '#runtime/files/file-platform.ts';
 
 import { flagName } from '../../run-flags/flag-labels.ts';
 import { listed } from '../amounts.ts';
@@ -109,6 +110,7 @@ export function checkPlaceholders(packing: Packing, job: FileWork, shards: JobSp
     const fix = "save its data to a file first, or move <(…) into the command, as in bash -c 'diff <(sort a) b'";
     throw new GridError('BAD_SPEC', `${pipe} is a pipe of your shell, which no shard can read`, { path: 'run', fix });
   }
+  checkDescriptors(sources.join('\n'));
   if (hasOneShard && !isScheduled) return;
 
   const hasFile = FILE_NAMES.every((name) => ofShard.includes(name));
@@ -152,4 +154,13 @@ export function checkPlaceholders(packing: Packing, job: FileWork, shards: JobSp
     12,
   );
   throw new GridError('BAD_SPEC', `{${wrong}} is not a placeholder of this job, which has ${available}`, { path: 'run', fix });
+}
+
+/** Refuses the use of a file that the user's shell has opened for the command, as with `3< list`. */
+function checkDescriptors(text: string): void {
+  for (const [, descriptor] of text.matchAll(/(?:[<>]&|\bread\b.* -\w*u ?|\/dev\/fd\/)([3-9])\b/g)) {
+    if (new RegExp(String.raw`\b${descriptor}[<>]`).test(text) || !ifPossible(() => statSync(`/dev/fd/${descriptor}`).isFile())) continue;
+    const fix = `move the redirection into the command, as in sh -c 'COMMAND ${descriptor}< FILE'`;
+    throw new GridError('BAD_SPEC', `descriptor ${descriptor} is a file of your shell, which no shard has open`, { path: 'run', fix });
+  }
 }

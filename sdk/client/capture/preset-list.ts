@@ -1,0 +1,55 @@
+import { lstatSync } from 'node:fs';
+import path from 'node:path';
+
+import { MIB } from '#contract/primitives.ts';
+import { ifPossible } from '#runtime/errors.ts';
+
+import { sharedReason } from '../installed/installation-folder.ts';
+import { isCapturedInAdvance } from '../pack/capture-obstacle.ts';
+import { pathBelow } from '../pack/find-inputs.ts';
+import { type CaptureList, listsProject } from './capture-list.ts';
+import { type FirstUpload, isRepeatable, trialObstacle } from './first-upload.ts';
+
+/** What many programs look at without needing it. A job that no trial can repair would fail for these paths, so it has them from the start. */
+
+/** The dynamic loader and R test each of their folders when they start, and Python lists its own. */
+const TESTED_PATHS = ['LD_LIBRARY_PATH', 'R_LIBS', 'R_LIBS_USER'];
+const LISTED_PATHS = ['PYTHONPATH'];
+const MAX_DOWNLOADS = { entries: 1000, bytes: 16 * MIB };
+
+export type Preset = Pick<CaptureList, 'used' | 'listed'>;
+
+function searchedFolders({ packing, job, view, workdir, disk }: FirstUpload, names: readonly string[]): string[] {
+  const variables = view.scope === 'user' && process.platform === 'linux' ? { ...packing.options.variables, ...job.env } : {};
+  const entries = names.flatMap((name) => variables[name]?.split(':') ?? []).map((entry) => path.resolve(workdir, entry));
+  return entries.filter((folder) => folder !== workdir && disk.find(folder)?.stats.isDirectory() && sharedReason(folder) === undefined);
+}
+
+/** The earlier downloads in the project, which a search such as that of pytest passes. Nothing if they are large. */
+function smallDownloads({ packing, workdir, disk }: FirstUpload): string[] {
+  const isShown = (location: string): boolean => Boolean(pathBelow(workdir, location)) && !disk.isWrittenByCli(location);
+  const found = [...packing.written.keys()].filter((location) => isShown(location) && !disk.isExcluded(location));
+  let bytes = 0;
+  for (const location of found) {
+    const stats = ifPossible(() => lstatSync(location));
+    if (stats?.isDirectory() === true) found.push(...(disk.entriesIn(location) ?? []).map(({ name }) => path.join(location, name)));
+    else bytes += stats?.size ?? 0;
+    if (found.length > MAX_DOWNLOADS.entries || bytes > MAX_DOWNLOADS.bytes) return [];
+  }
+  return found;
+}
+
+export function presetOf(first: FirstUpload): Preset | undefined {
+  const { job, spec, workdir, disk } = first;
+  if (isCapturedInAdvance(job) || (isRepeatable(first) && trialObstacle(first) === undefined)) return undefined;
+  const folders = searchedFolders(first, LISTED_PATHS);
+  const isCached = spec.cache === true;
+  const downloads = isCached || job.workdir === false ? [] : smallDownloads(first);
+  const used = [...searchedFolders(first, TESTED_PATHS), ...folders, ...downloads];
+  // The name of the downloads changes the cache's key, so only a command that is known to list the project gets it.
+  const seesDownloads = (): boolean =>
+    disk.entriesIn(workdir)?.some(({ name }) => first.packing.written.has(path.join(workdir, name))) === true;
+  const project = isCached && listsProject(workdir, job.run) && seesDownloads() ? [workdir] : [];
+  const listed = [...folders.flatMap((folder) => disk.find(folder)?.real ?? []), ...project];
+  return used.length + listed.length === 0 ? undefined : { used, listed };
+}
