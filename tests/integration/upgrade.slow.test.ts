@@ -100,8 +100,8 @@ describe.each(RELEASES)('a grid of release $commit after an upgrade', ({ commit,
     grid = await startGrid({ program: released });
     model = file('tiny.gguf');
     writeTinyLlama(model);
-    // The first release's sandbox has no ld.so.cache, so its Node must take its libraries from a folder that the loader searches anyway.
-    const environment = format === 1 ? { LD_LIBRARY_PATH: `/usr/lib/${machine()}-linux-gnu` } : {};
+    // Before format 6, a sandbox has only the system's own folders, so Node must take its libraries from one of those.
+    const environment = format < 6 ? { LD_LIBRARY_PATH: `/usr/lib/${machine()}-linux-gnu` } : {};
     oldAgent = await grid.startAgent('old', { program: released, models: [model], environment });
     await untilPresent(grid, [oldAgent.device]);
     ({ key } = await json<{ key: string }>(released, 'keys', 'create', 'application'));
