@@ -245,7 +245,6 @@ export interface CommandChecks {
   readonly hasUnsentInput: boolean;
   readonly inputType: '' | 'pipe' | 'file';
   readonly inputBytes: number;
-  readonly umask: number;
 }
 
 export interface TreeCommand {

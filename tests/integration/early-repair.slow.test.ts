@@ -197,6 +197,15 @@ it.for(['', '--allow-host localhost'])('shows the downloads to a cached command 
   expect(reused).toEqual([false, false, true]);
 });
 
+it('reuses the other shards of a job with a network after a file is added, and lets a new command list the downloads', async () => {
+  const { shell } = await home({ 'project/data/a': '1\n' });
+  await shell('corpgrid tenants set default --allow-host localhost:443');
+  const run = 'corpgrid run --cache --allow-host localhost';
+  const each = `${run} --each 'data/*' -- cp {file} {name}.out`;
+  expect((await shell(`${each}; echo 2 > data/b; ${each}`)).stderr).toContain('1 result reused');
+  expect(await shell(`${run} -- sh -c 'echo r*'`)).toMatchObject({ code: 0, stdout: 'rate results\n' });
+});
+
 it('reuses the result of a run without --cache, unless its downloads change a listing', async () => {
   const { shell } = await home({
     'project/.gitignore': 'ignored\n',

@@ -76,7 +76,6 @@ export function checksOf(borrowed: BorrowedSandbox, { process }: PreparedAttempt
     hasUnsentInput: view.hasUnsentInput === true,
     inputType: view.inputType ?? '',
     inputBytes: view.inputBytes ?? 0,
-    umask: view.umask ?? 0o022,
   };
 }
 

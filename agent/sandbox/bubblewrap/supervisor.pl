@@ -32,8 +32,8 @@ my (%shared_times, %own_times);
 my (@shared_paths, $file_time);
 # $root_kind is empty, or `captured` or `trial` if the sandbox has a user's files at their own paths. It then runs one command.
 my ($workdir, $root_kind);
-# `Capture.enteredPath`, which the sandbox may lack.
-my $entered_path;
+# As in `Capture`. The sandbox may lack the path.
+my ($entered_path, $umask);
 # The other folders that are emptied for each command, from the top down, and the mount points that stay in them.
 my (@emptied, %is_mount_point);
 # The state of overlay-calls.pl. $has_overlay is true if /work is an overlay, which the agent renews for each command.
@@ -191,7 +191,7 @@ sub start {
   # An entered command, which has no $errors, gets a session, and with it the terminal that it may have been given.
   if ($errors) { setpgrp 0, 0 } else { call('setsid'); ioctl $streams[0], $TIOCSCTTY, 0 }
   %ENV = @$environment;
-  umask($umask // 022);
+  umask $umask;
   $ENV{PWD} = $entered_path if $entered_path && "@{[ (stat $entered_path)[0, 1] ]}" eq "@{[ (stat '.')[0, 1] ]}";
   $ENV{PWD} = $folder if $folder ne '' && chdir $folder;
   if (!eval { confine($errors ? $main_filter : $entered_filter); 1 }) {
@@ -335,7 +335,7 @@ sub set_up {
   my (undef, @fields) = receive();
   (my $user, $file_time, my $channel, my $port, $has_overlay) = map { 0 + $_ } splice @fields, 0, 5;
   ($main_filter, $entered_filter) = map { pack 'H*', $_ } splice @fields, 0, 2;
-  ($workdir, $entered_path, $root_kind, my $has_checks) = splice @fields, 0, 4;
+  ($workdir, $entered_path, $umask, $root_kind, my $has_checks) = splice @fields, 0, 5;
   my @listening = take_list(\@fields);
   my @kept = take_list(\@fields);
   my @groups = take_list(\@fields);

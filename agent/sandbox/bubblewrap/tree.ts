@@ -161,6 +161,7 @@ export async function openTree(tools: TreeTools, options: TreeOptions): Promise<
       filters.entered,
       workdir,
       (user ?? root)?.enteredPath ?? '',
+      (user ?? root)?.umask ?? 0o022,
       root === undefined ? '' : trial === undefined ? 'captured' : 'trial',
       Number(options.isChecked === true),
     ];

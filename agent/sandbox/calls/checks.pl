@@ -13,7 +13,7 @@ my $PACKAGE = qr{^(?|(.*/node(?:_modules|js)?/((?:@[^/]+/)?[^/]+?)(?:\.(?:js|jso
 my $SEARCHED = qr{/(?:s?bin|games)/[^/.][^/]*(?<!\.cfg|\.txt|_pth)\z|^(?!.*/glibc-hwcaps/).*/(?:lib|ruby/.*)[^/]*\.so[\d.]*\z|\.(?:pm|rb)\z};
 
 # The fields of `CommandChecks` in ../process-tree.ts. $own_path is emptied when the command has touched it.
-my ($home, $project, $own_path, $umask);
+my ($home, $project, $own_path);
 my (@checks, $check_bytes, %sources, %python_folders);
 # By the name of a program, library or package: whether any folder has it, and since when each path in the system folders has lacked it.
 my (%found, %unfound);
@@ -108,7 +108,7 @@ sub set_up_checks {
 
 # Begins the checks of a command, and returns the path of its standard input.
 sub start_checks {
-  (my $input_path, my $pattern, $home, $project, $own_path, $umask, my @input_flags) = @_;
+  (my $input_path, my $pattern, $home, $project, $own_path, my @input_flags) = @_;
   $system = $pattern && qr/$pattern/;
   forget_uses();
   forget_connections();

@@ -123,8 +123,9 @@ export async function startCommand(
     const lists = [command.argv, Object.entries(command.env).flat(), Object.entries(limits).flat(), ruleset, listening, checks].flatMap(
       listOf,
     );
+    const umask = options.user?.umask ?? 0o022;
     input.write(
-      encodeMessage(['run', folders.work, folders.tmp, tmpOf(folders), stdinPath, stdoutPath, stdio.length - 1, filter, ...lists]),
+      encodeMessage(['run', folders.work, folders.tmp, tmpOf(folders), stdinPath, stdoutPath, stdio.length - 1, filter, umask, ...lists]),
     );
     return relayed;
   }

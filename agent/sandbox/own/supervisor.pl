@@ -68,7 +68,7 @@ sub on_denied {
   syswrite $stderr, "corpgrid: the program keeps trying to write to /tmp, which the sandbox grade \"own\" closes\n";
 }
 
-my (undef, $work, $tmp, $tmp_link, $stdin_path, $stdout_path, $last_kept, $filter, @fields) = receive();
+my (undef, $work, $tmp, $tmp_link, $stdin_path, $stdout_path, $last_kept, $filter, $umask, @fields) = receive();
 my ($argv, $environment, $limits, $landlock, $listening, $checks) = map { [take_list(\@fields)] } 1 .. 6;
 set_up_listening(@$listening);
 # Perl closes the descriptors that it has opened when it executes a program. That covers what the agent has inherited.
@@ -83,7 +83,7 @@ $main = fork // die "cannot start a process: $!\n";
 if ($main == 0) {
   eval {
     setpgrp 0, 0;
-    umask($umask // 022);
+    umask $umask;
     call('prctl', $PR_SET_NO_NEW_PRIVS, 1, 0, 0, 0);
     apply_landlock(@$landlock) if @$landlock;
     call('capset', pack('L2', $CAPABILITY_VERSION_3, 0), "\0" x 24);

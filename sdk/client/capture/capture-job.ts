@@ -12,6 +12,7 @@ import { GridError, ifPossible } from '#runtime/errors.ts';
 import { listed } from '../pack/amounts.ts';
 import { isCapturedInAdvance } from '../pack/capture-obstacle.ts';
 import type { Captured, Repair } from '../pack/environment/packed-environment.ts';
+import type { LeftOut } from '../pack/left-out.ts';
 import { OWN_STDIN, packStdin } from '../pack/pack-stdin.ts';
 import { packTimes } from '../pack/pack-times.ts';
 import { withTimes } from '../pack/time-order.ts';
@@ -87,6 +88,8 @@ export class JobCapture {
       const secrets = [...list.withheld, ...refused].filter((each) => this.#secrets.hasAt(each));
       packing.leftOut.push(...secrets.map((each) => ({ path: shortPath(each, capture), reason: SECRET })));
     }
+    const isSent = ({ path: name }: LeftOut): boolean => tree.has(path.resolve(base.workdir, name));
+    if (this.#preset !== undefined) packing.leftOut.splice(0, Infinity, ...packing.leftOut.filter((each) => !isSent(each)));
     await this.#announce(files, renewed === undefined ? 'what the command may look at' : 'what earlier runs needed');
     return this.#adopt(files, renewed === undefined);
   }
@@ -170,7 +173,8 @@ export class JobCapture {
   }
 
   #save(list: CaptureList): CaptureList {
-    writeCaptureList(this.#listName, { ...list, cleared: [...this.#secrets.cleared] });
+    const without = (name: keyof Preset): string[] => [...new Set(list[name]).difference(new Set(this.#preset?.[name]))];
+    writeCaptureList(this.#listName, { ...list, used: without('used'), listed: without('listed'), cleared: [...this.#secrets.cleared] });
     return list;
   }
 

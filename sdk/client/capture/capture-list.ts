@@ -73,13 +73,22 @@ export function tryNext(name: string, shard: number, packedAt: number): boolean 
   return true;
 }
 
-const listingName = (root: string, run: string | readonly string[] = []): string => cacheName('lists', root, [run].flat().join(' '));
+type Command = string | readonly string[] | undefined;
+
+const listingName = (root: string, run: Command): string => cacheName('lists', root, [run].flat().join(' '));
 
 /** Whether a shard of this command has listed the project's folder, so that the name of the downloads matters to it. */
-export function listsProject(root: string, run: string | readonly string[] | undefined): boolean {
-  return readScan(listingName(root, run)) !== null;
+export function listsProject(root: string, run: Command): boolean {
+  return readScan(listingName(root, run)) === 'lists';
 }
 
-export function rememberListing(root: string, command: string | undefined): void {
-  writeScan(listingName(root, command), 'true');
+export function rememberListing(root: string, run: Command): void {
+  writeScan(listingName(root, run), 'lists');
+}
+
+/** Whether a command lists the project, or has found downloads there at its first run. Its later runs then keep that run's key. */
+export function namesDownloads(root: string, run: Command, hasDownloads: boolean): boolean {
+  const known = readScan(listingName(root, run));
+  if (known === null) writeScan(listingName(root, run), hasDownloads ? 'named' : 'unnamed');
+  return known === null ? hasDownloads : known !== 'unnamed';
 }

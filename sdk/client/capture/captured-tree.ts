@@ -40,9 +40,12 @@ export async function selectFiles({ packing, inputs, capture, secrets, maySend }
   for (const folder of list.packages) await walk(folder, NESTED);
   if (list.hasBytecode) addBytecode(tree);
   for (const location of [...list.used, ...list.widened.flatMap((folder) => visibleFilesIn(folder))]) tree.add(location);
-  for (const location of [capture.scope === undefined ? '/etc/localtime' : [], capture.workdir, capture.enteredPath ?? []].flat())
-    tree.follow(location);
+  for (const location of [capture.scope === undefined ? '/etc/localtime' : [], capture.workdir].flat()) tree.follow(location);
   for (const input of inputs) await walk(tree.follow(input) ?? input);
+  // A sandbox without captured files outside the project makes that link itself.
+  const isOuter = (location: string): boolean => (pathBelow(capture.workdir, location) ?? pathBelow(location, capture.workdir)) === null;
+  const needsRoot = [...list.used, ...list.listed].some((location) => isOuter(location) && maySend(location));
+  if (capture.enteredPath !== undefined && (capture.scope === undefined || needsRoot)) tree.follow(capture.enteredPath);
   const realHome = capture.scope === undefined ? tree.follow(capture.home) : ifPossible(() => realpathSync(capture.home));
   if (realHome !== undefined && list.listed.includes(realHome)) checkHome(tree, realHome, list.listed);
 

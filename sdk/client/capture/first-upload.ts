@@ -75,17 +75,16 @@ export function hasGridFiles({ from, buckets }: JobSpec): boolean {
 }
 
 /**
- * What shards never see: the files that this run creates, and the one that gets its messages. A cached job with files from the grid does
- * not see the earlier downloads either, which would change its key at each second run.
+ * What shards never see: the files that this run creates, and the one that gets its messages. A job with files from the grid has those
+ * in place of the earlier downloads.
  */
 function hiddenPaths({ packing, spec, workdir }: GivenUpload): string[] {
   const isOfThisRun = (location: string): boolean => {
     const stats = ifPossible(() => statSync(location));
     return !stats?.size || stats.ino === ifPossible(() => fstatSync(2).ino);
   };
-  const hidesDownloads = spec.cache === true && hasGridFiles(spec);
   return [...packing.written].flatMap(([location, { reason }]) =>
-    (reason === REASONS.written && isOfThisRun(location)) || (hidesDownloads && path.dirname(location) === workdir) ? location : [],
+    (reason === REASONS.written && isOfThisRun(location)) || (hasGridFiles(spec) && path.dirname(location) === workdir) ? location : [],
   );
 }
 

@@ -8,7 +8,7 @@ import { sharedReason } from '../installed/installation-folder.ts';
 import { isCapturedInAdvance } from '../pack/capture-obstacle.ts';
 import { pathBelow } from '../pack/find-inputs.ts';
 import { type CaptureList, listsProject } from './capture-list.ts';
-import { type FirstUpload, isRepeatable, trialObstacle } from './first-upload.ts';
+import { type FirstUpload, hasGridFiles, isRepeatable, trialObstacle } from './first-upload.ts';
 
 /** What many programs look at without needing it. A job that no trial can repair would fail for these paths, so it has them from the start. */
 
@@ -40,16 +40,11 @@ function smallDownloads({ packing, workdir, disk }: FirstUpload): string[] {
 }
 
 export function presetOf(first: FirstUpload): Preset | undefined {
-  const { job, spec, workdir, disk } = first;
+  const { job, spec, disk } = first;
   if (isCapturedInAdvance(job) || (isRepeatable(first) && trialObstacle(first) === undefined)) return undefined;
   const folders = searchedFolders(first, LISTED_PATHS);
-  const isCached = spec.cache === true;
-  const downloads = isCached || job.workdir === false ? [] : smallDownloads(first);
+  const maySearch = !isRepeatable(first) || listsProject(first.workdir, job.run);
+  const downloads = !maySearch || spec.cache === true || job.workdir === false || hasGridFiles(spec) ? [] : smallDownloads(first);
   const used = [...searchedFolders(first, TESTED_PATHS), ...folders, ...downloads];
-  // The name of the downloads changes the cache's key, so only a command that is known to list the project gets it.
-  const seesDownloads = (): boolean =>
-    disk.entriesIn(workdir)?.some(({ name }) => first.packing.written.has(path.join(workdir, name))) === true;
-  const project = isCached && listsProject(workdir, job.run) && seesDownloads() ? [workdir] : [];
-  const listed = [...folders.flatMap((folder) => disk.find(folder)?.real ?? []), ...project];
-  return used.length + listed.length === 0 ? undefined : { used, listed };
+  return used.length === 0 ? undefined : { used, listed: folders.flatMap((folder) => disk.find(folder)?.real ?? []) };
 }

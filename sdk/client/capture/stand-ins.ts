@@ -13,7 +13,7 @@ import { isCapturedInAdvance } from '../pack/capture-obstacle.ts';
 import { pathBelow } from '../pack/find-inputs.ts';
 import { bytesObject, type PackedObject } from '../pack/packed-object.ts';
 import { folderEntry, isFolder } from '../pack/walk-files.ts';
-import type { CaptureList } from './capture-list.ts';
+import { type CaptureList, listsProject, namesDownloads } from './capture-list.ts';
 import { type FirstUpload, hasGridFiles, isRepeatable } from './first-upload.ts';
 
 /** Gives a folder the names of all its present entries, so that it lists in a shard as it does here. */
@@ -39,6 +39,22 @@ function inShard({ workdir, view }: FirstUpload, location: string): string {
 }
 
 /**
+ * The entries whose names would change the key of a cached job at most runs: the downloads, and the shards' own files. If nothing can
+ * repair the job, it has those that its command may need.
+ */
+function changingPaths(first: FirstUpload): Set<string> {
+  const { packing, job, workdir, disk, shardFiles } = first;
+  const written = [...packing.written.keys()];
+  if (isRepeatable(first)) return new Set(written);
+  const isInRoot = (location: string): boolean => path.dirname(location) === workdir;
+  const hasDownloads = written.some((location) => isInRoot(location) && !disk.isWrittenByCli(location));
+  const isNamed = namesDownloads(workdir, job.run, hasDownloads);
+  const isListed = listsProject(workdir, job.run);
+  const own = shardFiles.map(({ location }) => location).filter((location) => !MODULE_FILE.test(path.basename(location)));
+  return new Set([...written.filter((each) => !(isNamed && isInRoot(each))), ...own.filter((each) => !(isListed && isInRoot(each)))]);
+}
+
+/**
  * Returns the stand-ins for the unsent entries of the listed folders, and of those that a plain job has in part. It may add their links to
  * the tree. A folder whose names are too many is not complete, so a shard reports its listing.
  */
@@ -56,8 +72,9 @@ export function selectStandIns(
   // The names are part of the cache's key, so a cached job gets only those that it is known to need, if a repair can add the others.
   const isKeyed = spec.cache === true && !hasGridFiles(spec);
   const isCached = isKeyed && isRepeatable(first);
-  // Downloads would change that key at each second run. A shard reports its listing of a folder that has them, or will.
-  const downloadFolders = new Set(isKeyed ? Array.from(packing.written.keys(), (location) => path.dirname(location)) : []);
+  const changing = isKeyed ? changingPaths(first) : new Set<string>();
+  // A shard reports its listing of these.
+  const changingFolders = new Set(Array.from(changing, (location) => path.dirname(location)));
   const own = new Set(isCached ? shardFiles.map(({ location }) => location) : []);
   const tried = new Set([...listed, ...imported].filter((folder) => folder === '/' || tree?.folders.has(folder)).sort());
   const whole = new Set(isKeyed ? listed : tried);
@@ -80,9 +97,8 @@ export function selectStandIns(
     }
     const hasPython = entries.some(({ entry }) => entry.name.endsWith('.py')) || (folder === workdir && /python/.test(String(job.run)));
     if (isCached && !tried.has(folder) && !hasPython) continue;
-    const omitsDownloads = downloadFolders.has(folder) && !whole.has(folder);
-    const isOmitted = (entry: Dirent, location: string): boolean =>
-      isStale(entry, location) || (omitsDownloads && packing.written.has(location));
+    const omitsChanging = changingFolders.has(folder) && !whole.has(folder);
+    const isOmitted = (entry: Dirent, location: string): boolean => isStale(entry, location) || (omitsChanging && changing.has(location));
     const all = entries.filter(({ entry, location }) => !tree?.has(location) && !isGiven(location) && !isOmitted(entry, location));
     const isWhole = whole.has(folder) || (!isCached && all.length <= MAX_UNLISTED_NAMES);
     const unsent = isWhole ? all : all.filter(({ entry, location }) => isImportable(entry) && (entry.isFile() || !own.has(location)));
@@ -98,7 +114,7 @@ export function selectStandIns(
       else if (hasLinks) tree?.add(location);
       else found.entries.set(location, 'link');
     }
-    (isWhole && !omitsDownloads ? found.complete : found.importable).push(folder);
+    (isWhole && !omitsChanging ? found.complete : found.importable).push(folder);
   }
   return found;
 }

@@ -158,9 +158,9 @@ export function checkPlaceholders(packing: Packing, job: FileWork, shards: JobSp
 
 /** Refuses the use of a file that the user's shell has opened for the command, as with `3< list`. */
 function checkDescriptors(text: string): void {
-  for (const [, descriptor] of text.matchAll(/(?:[<>]&|\bread\b.* -\w*u ?|\/dev\/fd\/)([3-9])\b/g)) {
+  for (const [use, descriptor] of text.matchAll(/(?:[<>]&|\bread\b.* -\w*u ?|\/dev\/fd\/)([3-9])\b/g)) {
     if (new RegExp(String.raw`\b${descriptor}[<>]`).test(text) || !ifPossible(() => statSync(`/dev/fd/${descriptor}`).isFile())) continue;
-    const fix = `move the redirection into the command, as in sh -c 'COMMAND ${descriptor}< FILE'`;
+    const fix = `move the redirection into the command, as in sh -c 'COMMAND ${descriptor}${use.startsWith('>') ? '>' : '<'} FILE'`;
     throw new GridError('BAD_SPEC', `descriptor ${descriptor} is a file of your shell, which no shard has open`, { path: 'run', fix });
   }
 }
