@@ -8,7 +8,7 @@ import { Bytes, Fence } from '../primitives.ts';
  *   starting ──the worker is ready: `leaseOpened`──▶ idle ──`call`──▶ busy ──`reply`──▶ idle
  *   idle ──no call for `idleMs`──▶ a vote for an empty output
  *   idle ──it has served a call, and `ms` have passed or `endLease` has arrived──▶ a vote for an empty output
- *   busy ──a result above MAX_LEASE_BYTES──▶ a vote for that result
+ *   busy ──a result above MAX_LEASE_BYTES, or a `traced` one with a log or a miss──▶ a vote for that result
  *   any state ──the worker fails, or the attempt is stopped or released──▶ the end of any other attempt
  *
  * A call that arrives in another state than `idle` is dropped. The coordinator sends it again when the attempt has ended.

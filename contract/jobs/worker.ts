@@ -19,7 +19,7 @@ export const MAX_WORKER_HEADER_BYTES = 65_536;
 export const FromWorker = z.discriminatedUnion('type', [
   z.object({ type: z.literal('ready') }),
   z.object({ type: z.literal('mark'), item: z.uint32() }),
-  z.object({ type: z.literal('result') }),
+  z.object({ type: z.literal('result'), traced: z.boolean().optional() }),
   z.object({ type: z.literal('error'), message: z.string() }),
 ]);
 export type FromWorker = z.infer<typeof FromWorker>;

@@ -180,7 +180,7 @@ class PersistentWorker implements KeptWorker {
     return shard.reply.promise;
   }
 
-  /** Resolves to the reply that ends the lease: an empty result, unless its last call has failed or has a large result. */
+  /** Resolves to the reply that ends the lease: an empty result, unless its last call has failed, or its result must be stored. */
   async #serveCalls(shard: WorkerShard, header: object, calls: LeasedCalls): Promise<WorkerReply> {
     let served = 0;
     let repliedSeconds = 0;
@@ -189,9 +189,14 @@ class PersistentWorker implements KeptWorker {
       // The failure of a call must not quote an earlier one.
       if (served > 0) shard.output.forgetTail('stderr');
       shard.begin();
+      const printedBefore = shard.output.printedBytes();
       const reply = await this.#sendRequest(shard, header, input);
       if (reply?.type !== 'result' || shard.callResult === null) return reply;
       shard.stopTimeLimit();
+      if (reply.traced === true && (await this.#hasLeftTraces(shard, printedBefore))) {
+        await shard.result.write(Buffer.concat(shard.callResult));
+        return reply;
+      }
       if ((await shard.request.areFilesIntact?.()) === false) return { type: 'error', message: 'its files are damaged' };
       calls.reply(Buffer.concat(shard.callResult), shard.seconds - repliedSeconds);
       served = served + 1;
@@ -200,6 +205,12 @@ class PersistentWorker implements KeptWorker {
     // A worker that exits between two calls fails neither call. If it exits before its first call, that call must fail, or the worker would
     // be restarted for ever.
     return this.isIdle || (served > 0 && !shard.request.signal.aborted) ? { type: 'result' } : null;
+  }
+
+  /** Whether the call has printed, or may have missed a file. Only the end of its attempt stores the log and the record before the result. */
+  async #hasLeftTraces({ output }: WorkerShard, printedBefore: number): Promise<boolean> {
+    await this.#channel.drainOutput();
+    return output.printedBytes() > printedBefore || this.#observed.some(({ kind }) => ['missing', 'created', 'listed'].includes(kind));
   }
 
   #end(cause: WorkerCause): void {

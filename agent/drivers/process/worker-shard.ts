@@ -5,6 +5,7 @@ import path from 'node:path';
 import type { ProcessTree, WorkerChannel } from '#agent/sandbox/process-tree.ts';
 import { MAX_LEASE_BYTES } from '#contract/agent/lease-link.ts';
 import type { FailurePlace } from '#contract/jobs/failure-words.ts';
+import type { FromWorker } from '#contract/jobs/worker.ts';
 import { MIB } from '#contract/primitives.ts';
 
 import type { DriverHost, LeasedCalls, PreparedAttempt } from '../driver.ts';
@@ -20,7 +21,7 @@ import { encodeHead } from './worker-frames.ts';
 export type WorkerCause = Cause | 'start' | { readonly protocol: string };
 
 /** A worker's answer to a shard. Null: it has ended without one. */
-export type WorkerReply = { readonly type: 'result' } | { readonly type: 'error'; readonly message: string } | null;
+export type WorkerReply = Extract<FromWorker, { type: 'result' | 'error' }> | null;
 
 /** One attempt in a persistent worker: its time limits, its log, its request and its result. A lease has a request for each call. */
 export class WorkerShard {

@@ -363,7 +363,7 @@ sub set_up {
   call('prctl', $PR_SET_PDEATHSIG, $SIGKILL, 0, 0, 0);
   set_limit($_, $limits{$_}) for keys %limits;
   umask 022;
-  $HANDLERS{overlay} = \&queue_call;
+  $HANDLERS{overlay} = \&queue_call if $has_overlay;
   set_up_listening(@listening);
   set_up_checks($has_overlay && \&queue_call) if $has_checks;
   set_up_trial(splice @worker_pipes) if $root_kind eq 'trial';

@@ -91,11 +91,13 @@ const PATHS: readonly Handled[] = [
   handled('execute', { execveat: [322, 281] }, 1),
 ];
 
-/** Programs that cannot create a folder or a socket in /tmp often end without a message. */
+/** The calls other than `open` and `MOVES` that make a path. */
 const CREATIONS = [
   handled('create', { mkdir: [83, null] }),
   handled('create', { mkdirat: [258, 34] }, 1),
-  handled('bind', { bind: [49, 200] }),
+  handled('open_new', { creat: [85, null] }),
+  handled('symlink', { symlink: [88, null] }),
+  handled('symlink', { symlinkat: [266, 36] }, 1),
 ];
 
 /** The other calls whose result depends on a path. Only capture.pl has handlers for all of them. */
@@ -110,11 +112,6 @@ const CHANGES: readonly Handled[] = [
   }),
   handled('look', { statfs: [137, 43], getxattr: [191, 8], lgetxattr: [192, 9], listxattr: [194, 11], llistxattr: [195, 12] }),
   handled('look', { fchmodat: [268, 53], fchmodat2: [452, 452], fchownat: [260, 54], futimesat: [261, null], utimensat: [280, 88] }, 1),
-  handled('create', { mkdir: [83, null] }),
-  handled('create', { mkdirat: [258, 34] }, 1),
-  handled('open_new', { creat: [85, null] }),
-  handled('symlink', { symlink: [88, null] }),
-  handled('symlink', { symlinkat: [266, 36] }, 1),
   handled('remove', { unlink: [87, null], rmdir: [84, null] }),
   handled('remove', { unlinkat: [263, 35] }, 1),
 ];
@@ -197,7 +194,7 @@ export function treeFilters(
   const shared = [...inotifyCaps(options), ...(options.overlay ? [OVERLAY] : []), ...(hasCgroup ? [] : [handled('system_v', SYSTEM_V)])];
   const timers = listsTimers && !hasCgroup ? [handled('timer', TIMERS)] : [];
   // The first rule for a call decides: a move comes before the overlay's rule, and a change after the refusals.
-  const moves = followsPaths ? MOVES : [];
+  const moves = followsPaths || options.isWatched === true ? [...MOVES, ...CREATIONS] : [];
   const changes = followsPaths ? CHANGES : [];
   const connections = options.isChecked === true && options.hasNetwork !== true ? CONNECTIONS : [];
   const main = [...ofMainCommand(options), ...connections, ...moves, ...shared, ...timers, ...refusals(mainRules), ...changes];
@@ -221,8 +218,18 @@ export function ownFilter(
   view: View | null,
 ): { readonly filter: string; readonly listening: Listening } {
   if (view === null) return { filter: filterOf(arch, [], rules), listening: [] };
-  const own = options.isWatched === true ? [...CREATIONS, handled('kill', KILL)] : [];
-  const changes = options.isChecked === true ? [...MOVES, ...CHANGES] : [];
-  const all = [...own, ...ofMainCommand(options), ...inotifyCaps(options), handled('timer', TIMERS), ...refusals(rules), ...changes];
+  // Programs that cannot create a socket in /tmp often end without a message.
+  const own = options.isWatched === true ? [handled('bind', { bind: [49, 200] }), handled('kill', KILL)] : [];
+  const moves = options.isWatched === true || options.isChecked === true ? [...MOVES, ...CREATIONS] : [];
+  const changes = options.isChecked === true ? CHANGES : [];
+  const all = [
+    ...own,
+    ...moves,
+    ...ofMainCommand(options),
+    ...inotifyCaps(options),
+    handled('timer', TIMERS),
+    ...refusals(rules),
+    ...changes,
+  ];
   return { filter: filterOf(arch, all), listening: listeningOf(arch, all, options, view) };
 }

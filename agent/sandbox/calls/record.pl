@@ -203,9 +203,17 @@ $HANDLERS{look} = sub {
   return;
 };
 
-$HANDLERS{create} = sub {
+$HANDLERS{create} = $HANDLERS{open_new} = sub {
   my ($path) = &take_path or return;
   return check_creation($path);
+};
+
+$HANDLERS{symlink} = sub { $HANDLERS{create}->(@_[0, 1, 3, 4]) };
+
+$HANDLERS{move} = sub {
+  my ($path) = take_path(@_[0, 1], @_[3 + $_[1] .. $#_]);
+  examine_folder_of($path) if defined $path;
+  return $HANDLERS{overlay} ? $HANDLERS{overlay}->(@_) : ();
 };
 
 $HANDLERS{bind} = sub {
@@ -228,7 +236,7 @@ sub is_import {
   return 0 if (stat $last_checked{$pid})[1] != (stat $folder)[1];
   my $version = attributes($folder);
   return 0 if $checks < (($imported{$pid}{$folder} // $version) eq $version ? 3 : 1);
-  return 0 if $folder ne $work && !grep { /\.(?:py|so)\z/ } names($folder);
+  return 0 if $folder ne $work && $folder ne readlink "/proc/$pid/cwd" && !grep { /\.(?:py|so)\z/ } names($folder);
   return $imported{$pid}{$folder} = $version;
 }
 

@@ -169,6 +169,12 @@ describe('a persistent worker', () => {
     expect([texts.map(({ length }) => length), output === 'y'.repeat(MAX_LEASE_BYTES + 1)]).toEqual([[MAX_LEASE_BYTES], true]);
   });
 
+  it('ends its lease with a traced result only if that call has printed', async () => {
+    const traced = (text: string): string => `message('{"type":"result","traced":true}', '${text}'); next SHARD`;
+    const finished = await leased([traced('quiet'), `print "text"; ${traced('loud')}`, '3']);
+    expect(finished).toMatchObject({ texts: ['quiet'], output: 'loud', stdout: 'text' });
+  });
+
   it.each([
     ['exit 5', /^worker failed: the program ended with exit code 5/],
     ['mark(4); sleep', /^worker failed at item 4: .*time limit/],
