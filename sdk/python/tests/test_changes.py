@@ -22,6 +22,13 @@ STARTED, HERE, PASSWORD = time.time(), pathlib.Path(__file__).parent, os.environ
 LOCK, LOG, WORD, APPEND = threading.Lock(), logging.getLogger(__name__), re.compile("a"), [].append
 ARRAY, FRAME, RANDOM = numpy.zeros(10), pandas.DataFrame({"a": [1], "b": ["x"]}), numpy.random.default_rng(1)
 NESTED, NAMES = {"a": {"b": [1]}}, {"x", "y"}
+DEEP, LONG, PAIR, BUFFER = [[[[[{"a": 1}]]]]], {"rows": [0] * 2**20}, ([1], []), bytearray(3)
+def counter(count=0):
+    def step():
+        nonlocal count
+        count += 1
+    return step
+step = counter()
 class Flags(enum.Flag):
     A, B = 1, 2
 @dataclasses.dataclass
@@ -54,7 +61,7 @@ def test_values_that_the_import_computed_or_that_were_only_used_are_not_sent(wat
     study, changes = watched
     _ = study.cached(1), study.Flags.A | study.Flags.B, study.FRAME["a"].sum(), str(study.HERE), study.LOG.debug(""), study.Config()
     assert changed(changes) == []
-    assert changes.seems_unchanged()
+    assert changes.is_unchanged()
 
 
 @pytest.mark.parametrize(
@@ -68,12 +75,17 @@ def test_values_that_the_import_computed_or_that_were_only_used_are_not_sent(wat
         ("ARRAY[3] = 1", "ARRAY"),
         ("FRAME.loc[0, 'a'] = 2", "FRAME"),
         ("RANDOM.random()", "RANDOM"),
+        ("DEEP[0][0][0][0][0]['b'] = DEEP[0][0][0][0][0].pop('a')", "DEEP"),
+        ("LONG['rows'][-1] = 1", "LONG"),
+        ("PAIR[1].append(PAIR[0].pop())", "PAIR"),
+        ("BUFFER[0] = 1", "BUFFER"),
+        ("step()", "step.cell count"),
     ],
 )
 def test_a_change_is_found(watched: tuple[Any, Changes], statement: str, name: str) -> None:
     study, changes = watched
     exec(statement, vars(study))
-    assert not changes.seems_unchanged()
+    assert not changes.is_unchanged()
     assert changed(changes) == [name]
 
 
@@ -120,11 +132,11 @@ def test_a_worker_rounds_as_the_submitting_thread_does(watched: tuple[Any, Chang
     _, changes = watched
     with decimal.localcontext() as context, ThreadPoolExecutor(1) as other:
         context.rounding = decimal.ROUND_HALF_UP
-        assert not changes.seems_unchanged()
+        assert not changes.is_unchanged()
         # This thread has the default context, like the threads from which joblib submits.
         libraries = dict(other.submit(changes.settings).result()[0].state.libraries)
         assert pickle.loads(libraries["decimal"]) == {"rounding": decimal.ROUND_HALF_UP}
-    assert not changes.seems_unchanged()
+    assert not changes.is_unchanged()
 
 
 @pytest.mark.parametrize(

@@ -1,5 +1,6 @@
 """The progress line."""
 
+import base64
 import json
 
 import pytest
@@ -36,3 +37,28 @@ def test_a_log_record_that_is_cut_or_forged_reaches_the_handlers_as_plain_values
         console.show("stdout", data[at : at + 1], 0)
     assert caplog.messages == ["%s \ufffd[2J"]
     assert capsys.readouterr().out == 'beforeafter\n\ufffd{"logger": 1}\n'
+
+
+def entry(shard: int, text: str) -> dict[str, object]:
+    return {"shard": shard, "attempt": 0, "stream": "stdout", "base64": base64.b64encode(text.encode()).decode()}
+
+
+def test_a_long_call_that_runs_again_shows_each_line_once(capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("corpgrid._console._HOLD_SECONDS", 0)
+    console = Console(False)
+    console.log(entry(0, "step\nstep\n"), hold=True)
+    console.show_overdue()
+    assert capsys.readouterr().out == "step\nstep\n"
+    console.log(entry(0, "no file\n"), hold=True)
+    console.settle(0, is_discarded=True)
+    console.log(entry(1, "step\nstep\nfound\nstep\n"), hold=True)
+    console.settle(1)
+    console.forget_surplus()
+    assert capsys.readouterr() == ("found\nstep\n", "")
+
+
+def test_a_file_gets_printed_bytes_unchanged(capfdbinary: pytest.CaptureFixture[bytes]) -> None:
+    console = Console(False)
+    console.show("stdout", b"\xff\x00\x08\xc3", 0)
+    console.finish(0)
+    assert capfdbinary.readouterr().out == b"\xff\x00\x08\xc3"

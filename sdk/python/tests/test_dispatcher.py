@@ -372,3 +372,19 @@ def test_the_system_of_a_lone_mac_is_the_default_and_is_named(
     with corpgrid.Executor(2, **options) as executor:
         assert executor._dispatcher.session().spec["constraints"] == constraints
     assert ("calls run on macOS" in capsys.readouterr().err) == ("power" in options)
+
+
+@pytest.mark.parametrize("step", ["corpgrid._open_job.OpenJob.cancel", "corpgrid._dispatcher.Dispatcher._fail"])
+def test_a_second_ctrl_c_does_not_make_the_shutdown_wait_for_ever(grid: Grid, monkeypatch: pytest.MonkeyPatch, step: str) -> None:
+    def interrupt(*_: object) -> None:
+        raise KeyboardInterrupt
+
+    executor = corpgrid.Executor(1)
+    executor.submit(abs, 1)
+    grid.appended.get()
+    with monkeypatch.context() as patch:
+        patch.setattr(step, interrupt)
+        with pytest.raises(KeyboardInterrupt):
+            executor._dispatcher.abort()
+    executor.shutdown()
+    assert not any(thread.is_alive() for thread in executor._dispatcher._threads)

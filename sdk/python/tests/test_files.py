@@ -56,7 +56,7 @@ def test_patterns(pattern: str, path: str, expected: bool) -> None:
 )
 def test_a_bad_or_unmatched_name_is_refused_from_every_device(tmp_path: Path, name: str) -> None:
     (folder := tmp_path / "project").mkdir()
-    error = deliver(folder, ["out", "a*", "*/*/*"], ({"out/good": b"", name: b"x"}, {}, [], []), "server")
+    error = deliver(folder, ["out", "a*", "*/*/*"], ({"out/good": b"", name: b"x"}, {}, [], {}), "server")
     assert isinstance(error, corpgrid.OutputError)
     assert error.files[name] == b"x"
     assert list(tmp_path.rglob("*")) == [folder]
@@ -67,9 +67,9 @@ def test_a_bad_or_unmatched_name_is_refused_from_every_device(tmp_path: Path, na
 )
 def test_a_hidden_or_importable_file_is_taken_only_from_a_trusted_device(tmp_path: Path, name: str) -> None:
     for device in ("desktop", "unknown"):
-        assert "not trusted" in str(deliver(tmp_path, [name], ({name: b"x"}, {}, [], []), device))
+        assert "not trusted" in str(deliver(tmp_path, [name], ({name: b"x"}, {}, [], {}), device))
     assert list(tmp_path.iterdir()) == []
-    assert deliver(tmp_path, [name], ({name: b"x"}, {}, [], []), "server") is None
+    assert deliver(tmp_path, [name], ({name: b"x"}, {}, [], {}), "server") is None
     assert (tmp_path / name).read_bytes() == b"x"
 
 
@@ -77,23 +77,23 @@ def test_a_link_is_followed_only_if_the_pattern_names_it(tmp_path: Path) -> None
     for name in ("project", "scratch"):
         (tmp_path / name).mkdir()
     (tmp_path / "project/link").symlink_to(tmp_path / "scratch")
-    assert "symbolic link" in str(deliver(tmp_path / "project", [""], ({"link/a": b"x"}, {}, [], [])))
-    assert deliver(tmp_path / "project", ["link/*"], ({"link/a": b"x"}, {}, [], [])) is None
+    assert "symbolic link" in str(deliver(tmp_path / "project", [""], ({"link/a": b"x"}, {}, [], {})))
+    assert deliver(tmp_path / "project", ["link/*"], ({"link/a": b"x"}, {}, [], {})) is None
     assert os.listdir(tmp_path / "scratch") == ["a"]
 
 
 def test_a_file_is_replaced_only_if_it_is_named_exactly(tmp_path: Path) -> None:
     (tmp_path / "a").write_text("mine")
-    assert deliver(tmp_path, ["*"], ({"a": b"mine"}, {}, [], [])) is None
-    assert "would replace" in str(deliver(tmp_path, ["*"], ({"a": b"ours"}, {}, [], [])))
+    assert deliver(tmp_path, ["*"], ({"a": b"mine"}, {}, [], {})) is None
+    assert "would replace" in str(deliver(tmp_path, ["*"], ({"a": b"ours"}, {}, [], {})))
     assert (tmp_path / "a").read_text() == "mine"
-    assert "without the present content" in str(deliver(tmp_path, ["a"], ({"a": b"ours"}, {}, [], [])))
-    assert deliver(tmp_path, ["a"], ({"a": b"ours"}, {"a": digest_of(tmp_path / "a")}, [], [])) is None
+    assert "without the present content" in str(deliver(tmp_path, ["a"], ({"a": b"ours"}, {}, [], {})))
+    assert deliver(tmp_path, ["a"], ({"a": b"ours"}, {"a": digest_of(tmp_path / "a")}, [], {})) is None
     assert (tmp_path / "a").read_text() == "ours"
 
 
 @pytest.mark.parametrize(
-    "parts", [None, ({}, []), ({"a": "text"}, {}, [], []), ({1: b""}, {}, [], []), ({}, {}, [1], []), ({}, {}, [], [1])], ids=str
+    "parts", [None, ({}, []), ({"a": "text"}, {}, [], {}), ({1: b""}, {}, [], {}), ({}, {}, [1], {}), ({}, {}, [], {"a": 1})], ids=str
 )
 def test_a_malformed_list_of_files_fails_the_call(tmp_path: Path, parts: object) -> None:
     assert isinstance(deliver(tmp_path, [""], parts), corpgrid.ResultError)
@@ -119,12 +119,12 @@ def test_a_pattern_sends_no_secret_file(tmp_path: Path, pattern: str, name: str)
 
 @pytest.mark.parametrize("name", ["out/HEAD", "matplotlibrc", "libz.so.1", "a.lnk"])
 def test_an_untrusted_device_writes_no_file_that_other_programs_load(tmp_path: Path, name: str) -> None:
-    assert "not trusted" in str(deliver(tmp_path, [""], ({name: b"x"}, {}, [], [])))
+    assert "not trusted" in str(deliver(tmp_path, [""], ({name: b"x"}, {}, [], {})))
 
 
 def test_a_path_object_in_sys_path_does_not_refuse_all_files(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(sys, "path", [*sys.path, tmp_path])
-    assert deliver(tmp_path, ["a"], ({"a": b"x"}, {}, [], [])) is None
+    assert deliver(tmp_path, ["a"], ({"a": b"x"}, {}, [], {})) is None
 
 
 def test_outputs_are_relative_to_the_working_directory() -> None:

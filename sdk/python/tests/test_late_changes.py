@@ -19,7 +19,7 @@ from corpgrid._program.fingerprint import Fingerprint
 pytestmark = [pytest.mark.timeout(120), pytest.mark.filterwarnings("error::corpgrid.NotReproducibleWarning")]
 SOURCE = """
 import numpy
-ARRAY, SMALL = numpy.zeros(10), {"rate": 0, "array": numpy.zeros(1)}
+ARRAY, SMALL = numpy.zeros(2**18), {"rate": 0, "array": numpy.zeros(1)}
 def look():
     return int(ARRAY[0]), SMALL["rate"], open("data.txt").read()
 """
@@ -45,14 +45,14 @@ def test_a_change_between_calls_arrives(late: Any) -> None:
         assert executor.submit(late.look).result() == (0, 0, "newer")
 
 
-def test_a_change_in_a_small_container_or_array_arrives_while_calls_wait(late: Any, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_change_in_a_container_or_a_large_array_arrives_while_calls_wait(late: Any, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(Session, "_is_due", lambda *_: False)
     with corpgrid.Executor(1, files=["data.txt"]) as executor:
         gate, futures = Future[int](), []
-        for late.ARRAY[0], late.SMALL["rate"] in ((0, 0), (1, 0), (1, 2)):
+        for late.ARRAY[0], late.SMALL["rate"] in ((0, 0), (1, 0), (0, 0), (1, 2)):
             futures.append(executor.submit(lambda _: late.look()[:2], gate))
         gate.set_result(0)
-        assert [each.result() for each in futures] == [(0, 0), (1, 0), (1, 2)]
+        assert [each.result() for each in futures] == [(0, 0), (1, 0), (0, 0), (1, 2)]
 
 
 def test_a_change_at_the_end_of_a_large_array_is_found() -> None:

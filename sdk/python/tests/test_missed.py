@@ -30,7 +30,7 @@ class Project:
         self.inputs = Inputs(self.folder, (), None)
         self.add: Any = None
 
-    def observe(self, report: object = ([], [], []), sent_at: float = 0, **subjects: list[str]) -> Any:
+    def observe(self, report: object = ([], [], {}), sent_at: float = 0, **subjects: list[str]) -> Any:
         """What a call gets in place of its result."""
         observations = [(kind, name, "") for kind, names in subjects.items() for name in names]
         records = [{"shard": 0, "device": "desk", "failed": False, "observations": observations}]
@@ -44,14 +44,14 @@ def test_only_existing_earlier_files_are_missed(tmp_path: Path) -> None:
     missing = ["a.txt", "nowhere", "__pycache__/m.pyc", "cache/f/0/output.pkl", "/etc/passwd", "."]
     assert project.observe(missing=missing).fix == 'To send your files, add Executor(files=["a.txt"]).'
     assert project.observe(sent_at=1, missing=missing) is None
-    assert project.observe(([], [], ["a.txt"]), missing=missing) is None
+    assert project.observe(([], [], {"a.txt": b""}), missing=missing) is None
 
 
 def test_a_file_is_missed_although_another_was_sent_from_above_the_project(tmp_path: Path) -> None:
     project = Project(tmp_path, "a.txt", "../rates.txt", ".mypy_cache/b")
     project.inputs = Inputs(project.folder, ["../rates.txt"], ())
     project.inputs.place({})
-    cwd = f"{record.MIRROR}/project"
+    cwd = f"{record.MIRROR}/{tmp_path.name}/project"
     assert '["a.txt"]' in project.observe(made=[cwd], missing=[f"{cwd}/a.txt", f"{cwd}/.mypy_cache/b"]).fix
 
 
@@ -68,7 +68,7 @@ def test_a_library_of_the_loaders_cache_is_not_missed(tmp_path: Path, monkeypatc
 def test_a_listing_counts_unless_the_pattern_of_python_code_excludes_the_other_files(tmp_path: Path) -> None:
     project = Project(tmp_path, "map/a.png", "map/a.pgw")
     assert '["map/a.pgw"]' in project.observe(listed=["map"], present=["map/a.png"]).fix
-    assert project.observe(([("map/*.tif", None)], [], []), listed=["map"], present=["map/a.png"]) is None
+    assert project.observe(([("map/*.tif", None)], [], {}), listed=["map"], present=["map/a.png"]) is None
 
 
 @pytest.mark.parametrize("subject", [".env", ".env.production", ".netrc", "server.key", "/.profile", "/.ssh/config", "link"])
@@ -95,11 +95,11 @@ def test_a_network_drive_is_not_looked_up(tmp_path: Path, monkeypatch: pytest.Mo
     looked_up = Mock(wraps=os.path.lexists)
     monkeypatch.setattr(os.path, "lexists", looked_up)
     missing = ["/share/a", "link/a", "loop", "../share/a", f"{tmp_path}/share/a", f"/{tmp_path}/share/a"]
-    assert project.observe(([(each, None) for each in missing], [], []), missing=missing, listed=["link"]) is None
+    assert project.observe(([(each, None) for each in missing], [], {}), missing=missing, listed=["link"]) is None
     assert not any(Path(call.args[0]).is_relative_to(tmp_path / "share") for call in looked_up.call_args_list)
 
 
-@pytest.mark.parametrize("report", [None, ([1], [], []), ([("a", "b")], [], []), ([], [b""], [])], ids=str)
+@pytest.mark.parametrize("report", [None, ([1], [], {}), ([("a", "b")], [], {}), ([], [b""], {}), ([], [], [])], ids=str)
 def test_a_malformed_report_fails_the_call(tmp_path: Path, report: object) -> None:
     assert Project(tmp_path).observe(report).code == "RESULT_MALFORMED"
 
@@ -113,7 +113,7 @@ def test_the_texts_of_a_record_are_escaped(tmp_path: Path, capsys: pytest.Captur
     missed = MissedFiles(Mock(), project.inputs.origin, Options())
     missed.delivered(PermissionError())
     missed.finish({"observations": observations, "unwatched": 1, "watchSeconds": 0.5, "seconds": 1})
-    expected = ["ptrace", "/opt/x", "not watched", "too many paths", "could not be watched", "watch=False"]
+    expected = ["ptrace", "/opt/x", "not watched", "too many paths", "could not be watched"]
     for line, part in zip(capsys.readouterr().err.splitlines(), expected, strict=True):
         assert part in line
         assert line.isprintable()
@@ -122,4 +122,6 @@ def test_the_texts_of_a_record_are_escaped(tmp_path: Path, capsys: pytest.Captur
 def test_the_scan_of_a_worker_agrees_with_lstat(tmp_path: Path) -> None:
     (tmp_path / "file").write_text("text")
     (tmp_path / "link").symlink_to("nowhere")
-    assert dict(scan(str(tmp_path))) == {str(each): (each.lstat().st_mtime_ns, each.lstat().st_size) for each in tmp_path.iterdir()}
+    assert dict(scan(str(tmp_path))) == {
+        str(each): (each.lstat().st_mtime_ns, each.lstat().st_size, each.lstat().st_mode) for each in tmp_path.iterdir()
+    }

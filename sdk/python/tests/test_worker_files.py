@@ -1,11 +1,15 @@
 """Calls that use files, run by the real executor and worker program."""
 
 import glob
+import importlib
 import logging
 import os
+import shutil
 import subprocess
 import sys
 import tempfile
+import threading
+from collections import deque
 from collections.abc import Callable, Iterator
 from concurrent.futures import Future
 from pathlib import Path
@@ -88,7 +92,15 @@ def test_absolute_paths_of_the_project_work_in_both_directions(tmp_path: Path) -
     )
     assert Path("out/b").read_text() == "text"
     assert run(lambda: write({"c": ""}) or os.path.abspath("c")) == str(tmp_path / "c")
-    assert "relative paths" in str(run(lambda: write({"d": ""}) or SimpleNamespace(path=os.path.abspath("d"))))
+    given = SimpleNamespace(path=str(tmp_path / "a.txt"))
+    assert run(lambda each: (each, f"{each.path}: {Path(each.path).read_text()}"), given) == (given, f"{given.path}: text")
+    assert run(open, str(tmp_path / "none"), files="a.txt").filename == str(tmp_path / "none")
+    assert "relative paths" in str(run(lambda: write({"d": ""}) or deque([os.path.abspath("d")])))
+
+
+def test_a_call_sees_the_projects_name_and_no_file_of_the_worker_and_writes_the_clients_paths(tmp_path: Path) -> None:
+    assert run(lambda: (Path.cwd().name, os.listdir(), write({"a": os.path.abspath("b")}))) == (tmp_path.name, [], None)
+    assert Path("a").read_text() == str(tmp_path / "b")
 
 
 def test_a_miss_that_cannot_be_repaired_raises_with_the_fix() -> None:
@@ -188,13 +200,84 @@ def test_what_a_subprocess_prints_beyond_the_size_of_the_log_arrives(capfd: pyte
     assert logged + held == "".join(f"{number + 1}\n" for number in range(300_000))
 
 
-def test_empty_folders_and_the_right_to_execute_arrive_and_a_link_to_a_folder_raises() -> None:
-    assert run(os.system, "mkdir -p a/empty .hidden; echo true > a/tool; chmod +x a/tool; echo > a/text") == 0
-    assert sorted(map(str, Path().rglob("*"))) == ["a", "a/empty", "a/text", "a/tool"]
-    assert [os.access(name, os.X_OK) for name in ("a/tool", "a/text")] == [True, False]
+def test_empty_folders_modes_and_times_arrive() -> None:
+    assert (
+        run(os.system, "mkdir -p a/empty .hidden; cd a; touch tool text key; chmod 750 . tool; chmod 600 key; touch -t 200101010000 text")
+        == 0
+    )
+    assert sorted(map(str, Path().rglob("*"))) == ["a", "a/empty", "a/key", "a/text", "a/tool"]
+    assert [os.stat(name).st_mode & 0o777 for name in ("a", "a/tool", "a/key")] == [0o750, 0o750, 0o600]
+    assert os.path.getmtime("a/text") < 10**9
     assert run(os.mkdir, "a/empty/inner") is None
     assert Path("a/empty/inner").is_dir()
-    assert "cannot arrive here: latest" in str(run(os.symlink, ".", "latest"))
+    assert run(os.chmod, "a/text", 0o400) is None
+    assert run(shutil.copy, "a/key", "copy") == "copy"
+    assert [os.stat(name).st_mode & 0o777 for name in ("a/text", "copy")] == [0o400, 0o600]
+    write({"mine": ""})
+    assert 'outputs=["mine"]' in run(os.chmod, "mine", 0o700).fix
+    assert "written by everyone" in str(run(os.system, "touch open; chmod 666 open"))
+
+
+def test_links_arrive_as_links_also_in_a_second_run() -> None:
+    write({"sent": "mine"})
+    for name in ("one", "two"):
+        assert run(os.system, f"mkdir {name}; echo {name} > {name}/a; ln -s {name} latest; ln -s ../sent {name}/b", files="sent") == 0
+        assert [os.readlink("latest"), os.readlink(f"{name}/b")] == [name, "../sent"]
+    assert run(read_or_default, "latest/a") == "two\n"
+    assert "would replace" in str(run(write, {"two/b": "other"}))
+    assert Path("sent").read_text() == "mine"
+
+
+@pytest.mark.parametrize("target", [".", "..", "/etc/passwd", "private", "private/a", "nowhere", "out/../private"])
+def test_an_untrusted_device_links_only_to_what_it_has_had(target: str) -> None:
+    write({"private/a": ""})
+    assert "not trusted" in str(run(lambda: write({"out/a": ""}) or os.symlink(target, "link")))
+    assert os.listdir() == ["private"]
+
+
+def test_a_change_of_an_unsent_path_is_not_lost() -> None:
+    write({"old": "", "full/a": "", "full/.hidden": "", "plugins/one.py": "NAME = 1"})
+    Path("empty").mkdir()
+    assert "cannot arrive here: old" in str(run(lambda: Path("old").unlink(missing_ok=True)))
+    assert "cannot arrive here: empty" in str(run(lambda: os.rmdir("empty")))
+    assert type(run(lambda: os.mkdir("full"))) is FileExistsError
+    assert run(lambda: os.makedirs("full", exist_ok=True), job={"network": {"allow": ["example.com"]}}) is None
+    assert 'files=["full/.hidden"]' in run(lambda: shutil.copytree("full", "copy")).fix
+    assert run(lambda name: importlib.import_module(f"plugins.{name}").NAME, "one") == 1
+    assert "hidden" in str(run(write, {"new/.gitignore": "*.o"}))
+
+
+def test_what_a_thread_or_an_open_file_writes_arrives() -> None:
+    assert run(lambda: threading.Timer(0.05, write, [{"late": "1"}]).start()) is None
+    with corpgrid.Executor(1, initializer=lambda: setattr(sys, "kept", open("log", "w"))) as executor:
+        list(executor.map(lambda number: print(number, file=vars(sys)["kept"]), range(3)))
+    assert [Path("late").read_text(), Path("log").read_text()] == ["1", "0\n1\n2\n"]
+
+
+def test_an_output_does_not_detach_a_file_that_the_program_has_open() -> None:
+    with open("log", "a") as file:
+        assert run(append, outputs="log") is None
+        file.write("last\n")
+    assert Path("log").read_text() == "new\nlast\n"
+
+
+def test_files_outside_the_project_that_the_program_names_raise(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    (tmp_path / "sandbox").mkdir()
+    write({"home/.rc": "", "project/a": ""})
+    monkeypatch.setenv("HOME", str(tmp_path / "home"))
+    monkeypatch.chdir("project")
+    env = dict.fromkeys(("HOME", "TMPDIR"), str(tmp_path / "sandbox"))
+    assert "found no ../home/.rc" in str(run(lambda: read_or_default(os.path.expanduser("~/.rc")), env=env))
+    assert "cannot arrive" in str(run(lambda: write({os.path.expanduser("~/.app/result"): ""}), env=env))
+    assert "cannot arrive" in str(run(lambda: write({f"{tempfile.gettempdir()}/result": ""}), env=env))
+    assert "temporary file" in str(run(tempfile.mkstemp, env=env))
+
+
+def test_the_working_directory_is_that_of_the_first_call() -> None:
+    write({"a": "outer", "data/a": "inner"})
+    with corpgrid.Executor(1) as executor:
+        os.chdir("data")
+        assert executor.submit(read_or_default, "a").result() == "inner"
 
 
 def test_a_file_that_changes_while_calls_are_unfinished_arrives(monkeypatch: pytest.MonkeyPatch) -> None:

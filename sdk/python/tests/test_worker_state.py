@@ -549,3 +549,65 @@ def test_variables_the_zone_and_arguments_travel_and_using_a_secret_one_raises(t
     """
     lines = run(tmp_path, script, own, "--rate", "3", "--password", "hunter2")
     assert lines == ["(['5', 'a', None], 9)", "(['5', 'b', None], 9)", "(['--rate', '3', '--password'], None)", *["NOT_SENT"] * 4]
+
+
+def test_data_that_the_top_makes_differently_each_time_is_the_clients(tmp_path: Path) -> None:
+    script = """
+        import numpy, time
+        NAME, SPLIT, TABLE, own_generator = str(time.time_ns()), numpy.random.permutation(50), {"a": [random.random()]}, random.Random()
+        TOKEN, inner = os.urandom(8).hex(), TABLE["a"]
+        def look(): return NAME, SPLIT.tolist(), TABLE, inner is TABLE["a"], TOKEN, own_generator.random()
+        if __name__ == "__main__":
+            with grid() as pool:
+                print([one == other for one, other in zip(pool.submit(look).result(), look())])
+    """
+    assert run(tmp_path, script) == ["[True, True, True, True, False, False]"]
+
+
+def test_the_top_changes_its_folder_keeps_a_file_open_and_goes_on_after_an_early_guard(tmp_path: Path) -> None:
+    script = """
+        import calendar, multiprocessing
+        os.makedirs("data", exist_ok=True)
+        os.chdir("data")
+        if not os.path.exists("rate"): pathlib.Path("rate").write_text("default")
+        log = open("log", "w")
+        IS_MAIN = __name__ == "__main__"
+        if IS_MAIN: multiprocessing.freeze_support()
+        calendar.setfirstweekday(6)
+        def work(number):
+            print(number, open("rate").read(), calendar.firstweekday(), bool(multiprocessing.parent_process()), file=log)
+        if IS_MAIN:
+            pathlib.Path("rate").write_text("changed")
+            print("first", file=log, flush=True)
+            with grid() as pool: list(pool.map(work, range(2)))
+            print("last", file=log, flush=True)
+            print(pathlib.Path("log").read_text(), end="")
+    """
+    assert run(tmp_path, script) == ["first", "0 changed 6 True", "1 changed 6 True", "last"]
+
+
+def test_a_database_that_the_top_opens_has_the_programs_rows(tmp_path: Path) -> None:
+    script = """
+        import sqlite3
+        db = sqlite3.connect("rows.db", isolation_level=None)
+        db.execute("create table if not exists t (n)")
+        if __name__ == "__main__":
+            db.execute("insert into t values (1)")
+            with grid() as pool: print(pool.submit(lambda: sqlite3.connect("rows.db").execute("select n from t").fetchall()).result())
+    """
+    assert run(tmp_path, script) == ["[(1,)]"]
+
+
+def test_a_caught_refusal_still_raises_and_other_variables_and_flags_travel(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    for name, value in {"MY_API_KEY": "abcdefgh1234", "LANGUAGE_MODEL": "small", "PYTHONOPTIMIZE": "1"}.items():
+        monkeypatch.setenv(name, value)
+    script = """
+        def length():
+            try: return len(os.environ["MY_API_KEY"])
+            except Exception: return 0
+        os.environ["OMP_NUM_THREADS"] = "3"
+        with grid() as pool:
+            print(*(pool.submit(each).exception().code for each in (length, lambda: os.path.expandvars("$MY_API_KEY"))))
+            print(*pool.submit(lambda: (*map(os.getenv, ("LANGUAGE_MODEL", "OMP_NUM_THREADS")), sys.flags.optimize, sys.argv[1])).result())
+    """
+    assert run(tmp_path, script, "", "dQw4w9WgXcQ_1080p.mp4") == ["NOT_SENT NOT_SENT", "small 3 1 dQw4w9WgXcQ_1080p.mp4"]

@@ -17,7 +17,6 @@ _CHECK_MS = 1_000
 """While a call waits for a machine, so that the end of that wait is noticed."""
 _IDLE_SECONDS = 1
 """After a longer pause, the job may have ended unnoticed."""
-_LAST_LOG_SECONDS = 1
 
 
 class CalledJob(OpenJob):
@@ -85,10 +84,7 @@ class CalledJob(OpenJob):
         return int(result["stored_as"])
 
     def close(self) -> None:
-        """Waits briefly for the end of the leases, because a worker's log arrives later than its replies."""
         self._end("close", {})
-        with contextlib.suppress(GridError):
-            super().results(_LAST_LOG_SECONDS)
 
     def stop_waiting(self) -> None:
         super().stop_waiting()
@@ -106,7 +102,7 @@ class CalledJob(OpenJob):
                 answer = self._request("POST", f"{self._path}/calls", body)
                 self._leases, self._waiting, self._answered_at = answer["shards"], answer.get("waiting"), time.time()
                 if result := answer.get("result"):
-                    self._answers.put({**result, "shard": index, "stored_as": result["shard"]})
+                    self._answers.put({**result, "shard": index, "stored_as": result["shard"], "is_reply": not answer["stored"]})
                     return
                 body["waitMs"] = _CHECK_MS if "waiting" in answer else _WAIT_MS
         except Exception as error:

@@ -7,10 +7,14 @@ import functools
 import json
 import logging
 import math
+import os
 import re
 import shutil
+import stat
 import sys
+import threading
 import time
+from collections import Counter
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any
@@ -18,6 +22,10 @@ from typing import Any
 from ._worker.messages import LOG_RECORD
 
 _CONTROL = re.compile(r"(\x1b\[[0-9;]{0,40}m)|[\x00-\x08\x0b\x0c\x0e-\x1f\x7f-\x9f\ud800-\udfff]")
+_RUN_FIELDS = re.compile(r'"(created|msecs|relativeCreated|process|thread)": [\d.]+')
+"""Those of a log record that differ between two runs of a call."""
+_HOLD_SECONDS = 0.9
+"""The log is read each second, so the text of a running call appears one read later."""
 _QUIET_SECONDS = 2
 _PLAIN_LINE_SECONDS = 3.5
 """A file gets a line this often during the first `_LONG_SECONDS` of a wait, and less often afterwards."""
@@ -38,22 +46,50 @@ def _write(stream: str, text: str) -> None:
         target.flush()
 
 
+def _print(stream: str, text: str) -> None:
+    """A file gets the bytes of a call as they are. A pipe may lead to a terminal."""
+    if (safe := printable(text)) != text:
+        with contextlib.suppress(OSError, ValueError, AttributeError):
+            if stat.S_ISREG(os.fstat((target := getattr(sys, stream)).fileno()).st_mode):
+                target.flush()
+                target.buffer.write(text.encode(errors="surrogateescape"))
+                safe = ""
+    _write(stream, safe)
+
+
 @functools.cache
 def notice(text: str) -> None:
     """Writes each text once."""
     _write("stderr", f"corpgrid: {text}\n")
 
 
+def _exact_fields(name: str, value: Any, message: str) -> dict[str, Any]:
+    """In place of their text: an `extra` for the formatters, or the format and its arguments for the filters."""
+    if name != "msg":
+        return {name: value} if name not in ("args", "exc_info") and printable(str(value)) == str(value) else {}
+    template, args = value
+    is_same = not re.search(r"\d{5}|%[^a-z]*\*|\)[^a-z]*\*", template) and (template % args if args else template) == message
+    return {"msg": template, "args": args} if is_same else {}
+
+
 def _handle(line: str) -> bool:
     """Returns False if it is no log record. Another machine has written it, so it gives only plain values, and replaces no method."""
+    from ._decode import decode  # It imports this module.
+
     try:
         sent = json.loads(line)
         logger = logging.root.manager.loggerDict[sent["logger"]] if sent["logger"] else logging.root
         fields = {name: printable(value) if type(value) is str else value for name, value in sent["record"].items()}
+        fields |= {"args": None, "exc_info": None}
+        for name, data in sent.get("data", {}).items():
+            with contextlib.suppress(Exception):
+                fields |= _exact_fields(name, decode(data.encode("latin-1")), fields["msg"])
         record = logging.makeLogRecord({name: value for name, value in fields.items() if not hasattr(logging.LogRecord, name)})
-        record.args = record.exc_info = None
-        for handler in getattr(logger, "handlers", ()):
-            if record.levelno >= handler.level:
+        for at, handler in enumerate(getattr(logger, "handlers", ())):
+            if sent.get("only") == at:  # Its filters have run on the worker.
+                with handler.lock or contextlib.nullcontext():
+                    handler.emit(record)
+            elif "only" not in sent and at not in sent.get("skip", ()) and record.levelno >= handler.level:
                 handler.handle(record)
     except Exception:
         return False
@@ -88,29 +124,85 @@ class Console:
         self._unfinished: dict[object, bytes] = {}
         """The start of a character or a log record whose remainder is in the next entry of the log, or comes with a result."""
         self._offsets: dict[object, int] = {}
+        self._lock = threading.RLock()
+        self._held: list[tuple[float, int, str, bytes]] = []
+        """Entries of the log with their times of arrival. They wait for their shard's result, which may be discarded."""
+        self._early: dict[int, Counter[tuple[str, str]]] = {}
+        """By shard, the lines that were shown before its result."""
+        self._surplus: Counter[tuple[str, str]] = Counter()
+        """Such lines of discarded shards. The repeated calls do not show them again."""
 
-    def log(self, entry: Mapping[str, Any]) -> None:
+    def log(self, entry: Mapping[str, Any], hold: bool = False) -> None:
         key, data = (entry["shard"], entry["attempt"], entry["stream"]), base64.b64decode(entry["base64"])
         if (lost := entry.get("offset", 0) - self._offsets.pop(key, 0)) > 0:
             self.note(f"the log lacks {lost:,} bytes that a worker has printed")
         self._offsets[key] = entry.get("offset", 0) + len(data)
         if len(self._offsets) > 10_000:
             del self._offsets[next(iter(self._offsets))]
-        self.show(entry["stream"], data, entry["shard"])
+        if hold:
+            with self._lock:
+                self._held.append((time.monotonic(), entry["shard"], entry["stream"], data))
+        else:
+            self.show(entry["stream"], data, entry["shard"])
 
-    def show(self, stream: str, data: bytes, shard: int) -> None:
+    def show_overdue(self) -> None:
+        """Of calls that run for long."""
+        with self._lock:
+            while self._held and self._held[0][0] + _HOLD_SECONDS <= time.monotonic():
+                _, shard, stream, data = self._held.pop(0)
+                self.show(stream, data, shard, self._early.setdefault(shard, Counter()))
+
+    def settle(self, shard: int, is_discarded: bool = False) -> None:
+        """Shows or drops what a finished shard has printed."""
+        with self._lock:
+            own, early = [each for each in self._held if each[1] == shard], self._early.pop(shard, ())
+            self._held = [each for each in self._held if each[1] != shard]
+            self._surplus.update(early if is_discarded else ())
+            for _, _, stream, data in () if is_discarded else own:
+                self.show(stream, data, shard)
+
+    def release(self) -> None:
+        """At the end of a job."""
+        with self._lock:
+            while self._held:
+                self.settle(self._held[0][1])
+            self._early.clear()
+
+    def forget_surplus(self) -> None:
+        """When no call is left that could repeat those lines."""
+        if count := self._surplus.total():
+            self.note(f"{count:,} of the printed lines came from a call that lacked a file or a package, and then ran again")
+            self._surplus.clear()
+
+    def show(self, stream: str, data: bytes, shard: int, shown: Counter[tuple[str, str]] | None = None) -> None:
         """Printed text goes to this process's stream, and log records go to its handlers."""
         self._erase()
         data = self._unfinished.pop((shard, stream), b"") + data
-        text, used = codecs.utf_8_decode(data, "replace", False)
+        text, used = codecs.utf_8_decode(data, "surrogateescape", False)
         start = text.rfind(LOG_RECORD[0])
         if start >= 0 and "\n" not in text[start:] and LOG_RECORD.startswith(text[start : start + len(LOG_RECORD)]):
             text, used = text[:start], data.rindex(LOG_RECORD[0].encode())
         if used < len(data):
             self._unfinished[shard, stream] = data[used:]
         for index, part in enumerate(re.split(f"({re.escape(LOG_RECORD)}.*\n)", text)):
+            if self._surplus or shown is not None:
+                lines = [part] if index % 2 else part.splitlines(keepends=True)
+                part = "".join(line for line in lines if self._is_new((stream, _RUN_FIELDS.sub("", line)), shown))
             if part and not (index % 2 and _handle(part[1:])):
-                _write("stdout" if stream == "stdout" else "stderr", printable(part))
+                _print("stdout" if stream == "stdout" else "stderr", part)
+
+    def finish(self, shard: int) -> None:
+        """Binary output may end with the start of a character."""
+        for stream in ("stdout", "stderr"):
+            if rest := self._unfinished.pop((shard, stream), b""):
+                _print(stream, rest.decode(errors="surrogateescape"))
+
+    def _is_new(self, line: tuple[str, str], shown: Counter[tuple[str, str]] | None) -> bool:
+        if shown is not None:
+            shown[line] += 1
+        if is_surplus := self._surplus[line] > 0:
+            self._surplus[line] -= 1
+        return not is_surplus
 
     def waiting(self, reason: str, detail: str, advice: Sequence[str] = (), done: float | None = None) -> None:
         """A terminal or a notebook gets one line that is rewritten. A file gets a line for each new reason, and at intervals."""

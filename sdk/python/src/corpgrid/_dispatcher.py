@@ -7,7 +7,7 @@
                      waiting ──▶ in a batch of the job ──▶ held ──▶ finished
                      waiting ──▶ cancelled;  in a batch ──stop──▶ held, and dropped when it would be sent again
                      held ──its worker failed, or the job was replaced──▶ waiting
-    the held calls   LIVE ──abort──▶ ABORTED ──other calls are held──▶ LIVE
+    the held calls   NONE ──a shard has ended──▶ LIVE ──abort──▶ ABORTED;  any ──the results are delivered──▶ NONE
 
 A call is in `_blocked`, `_waiting` or `OpenJob.batches`, or with the one thread that has removed it from there under the lock. That thread
 finishes it or puts it back, so no call is finished twice. One thread appends shards. One receives results, holds their calls, and runs the
@@ -64,6 +64,7 @@ class _State(Enum):
 class _Held(Enum):
     """The state of the calls that the receiving thread has removed from their job, where `abort` cannot reach them."""
 
+    NONE = auto()
     LIVE = auto()
     ABORTED = auto()
     """They are cancelled instead of put back."""
@@ -90,11 +91,9 @@ class Dispatcher:
         self._submitted = 0
         self._finished = 0
         self._state = _State.OPEN
-        self._held = _Held.LIVE
+        self._held = _Held.NONE
         self._is_outdated = False
         """The program's modules have changed, so later calls need a new job."""
-        self.late_errors: list[GridError] = []
-        """Of calls whose results had been delivered."""
         self._log_read_at = self._counted_at = time.monotonic()
 
     @property
@@ -111,6 +110,7 @@ class Dispatcher:
         with self._preparing:
             self._check_open()
             if self._session is None:
+                self._options = self._options.in_working_directory()
                 self._session = Session(self._connect, self._options)
                 if system := self._session.default_system:
                     name = "macOS" if system == "darwin" else "Windows"
@@ -120,11 +120,10 @@ class Dispatcher:
     def add(self, call: Call) -> None:
         with self._lock:
             self._check_open()
-            if not self._threads:
-                loops = self._send_all, self._receive_all, self._keep_alive
-                self._threads = [threading.Thread(target=run, name="corpgrid", daemon=True) for run in loops]
-                for thread in self._threads:
-                    thread.start()
+            while len(self._threads) < 3:
+                run = (self._send_all, self._receive_all, self._keep_alive)[len(self._threads)]
+                self._threads.append(threading.Thread(target=run, name="corpgrid", daemon=True))
+                self._threads[-1].start()
             self._submitted += 1
             if call.function.futures or call.arguments.futures:
                 self._blocked[call] = None
@@ -176,10 +175,13 @@ class Dispatcher:
             calls = [*sent, *self._waiting, *self._blocked]
             self._blocked.clear()
             self._waiting.clear()
-            self._held = _Held.ABORTED
-        if job is not None:
-            job.cancel()
-        self._fail(calls, error)
+            self._held = _Held.NONE if self._held is _Held.NONE else _Held.ABORTED
+        try:
+            if job is not None:
+                job.cancel()
+            self._console.release()
+        finally:  # Ctrl-C may come twice.
+            self._fail(calls, error)
 
     def stop(self, receiver: Receiver) -> None:
         """Stops the shard of a call whose receiver is already done. The other calls of its batch are sent again."""
@@ -243,6 +245,7 @@ class Dispatcher:
             self._finished += count
             if self.unfinished == 0 and self._session is not None:
                 self._session.packer.drop_copies()
+                self._console.forget_surplus()
             if self._waiting or self._state is _State.CLOSING:
                 self._can_send.notify()
 
@@ -279,17 +282,21 @@ class Dispatcher:
         depth = 1 if self._options.max_workers and not self._batcher.is_short(self._waiting[0]) else 2
         return len(job.batches) < min(job.max_batches, depth * session.workers)
 
+    def _has_calls(self) -> bool:
+        """Unlike `unfinished`, it leaves out those that the program's thread has taken, and may lose through Ctrl-C."""
+        return bool(self._waiting or self._blocked or (self._job and self._job.batches)) or self._held is not _Held.NONE
+
     def _send_all(self) -> None:
         while True:
             with self._lock:
                 while not self._has_room() and not self._decided:
-                    if self._state is _State.CLOSING and self.unfinished == 0:
+                    if self._state is _State.CLOSING and not self._has_calls():
                         self._state = _State.STOPPED
                         self._can_stop.notify()
                         self._can_receive.notify()
                         return
                     # Nothing announces the end of a pause after a failed start.
-                    self._can_send.wait(_POLL_SECONDS if self._waiting else None)
+                    self._can_send.wait(_POLL_SECONDS if self._waiting or self._state is _State.CLOSING else None)
             while self._decided:
                 self._unblock(self._decided.popleft())
             with self._lock:
@@ -393,6 +400,10 @@ class Dispatcher:
                     self._receive(job)
                 except Exception as error:
                     self.abort(error.with_traceback(None), job)
+                with self._lock:
+                    self._held = _Held.NONE
+                    if self._state is _State.CLOSING:
+                        self._can_send.notify()
         if job is not None:
             self._close_job(job)
         assert self._session is not None
@@ -421,6 +432,7 @@ class Dispatcher:
         now = time.monotonic()
         if now - self._log_read_at >= _POLL_SECONDS:
             self._read_log(job)
+        self._console.show_overdue()
         if now - self._counted_at > _COUNT_SECONDS and self._waiting and self._session is not None:
             self._counted_at = now
             with contextlib.suppress(GridError):
@@ -445,18 +457,19 @@ class Dispatcher:
                 return
             self._held, (_, calls) = _Held.LIVE, self._detach()
         job.cancel()
+        self._console.release()
         self._repeat(calls, error)
 
     def _close_job(self, job: OpenJob) -> None:
         job.close()
         with contextlib.suppress(GridError):
             self._read_log(job)
-        if late := job.missed.finish(job.record()):
-            self.late_errors.append(late)
+        self._console.release()
+        job.missed.finish(job.record())
 
     def _read_log(self, job: OpenJob) -> None:
         for entry in job.new_log_entries():
-            self._console.log(entry)
+            self._console.log(entry, hold=self._session is not None and self._session.may_repeat)
         self._log_read_at = time.monotonic()
 
     def _explain_wait(self, waiting: Mapping[str, Any]) -> None:
@@ -480,14 +493,36 @@ class Dispatcher:
             misses = job.missed.check(result, ending, batch[0].sent_at) if isinstance(ending, list) else []
             if job.missed.needs_new_workers and job is self._job:
                 self._is_outdated = True
+            records = ending if isinstance(ending, list) else []
+            endings = [self._ending(record, device, kept) for record in records]
+            # Each repetition for a file has more files, so they end.
+            again = [
+                miss is REPEAT or (lacks and call.repeats < MAX_REPEATS)
+                for call, (*_, lacks), miss in zip(batch, endings, misses, strict=False)
+            ]
+            # The log does not say which call has printed a line, so the calls of a shard run again together.
+            is_discarded = any(again) and self._session is not None and self._session.may_repeat
+            self._console.settle(result.get("stored_as", result["shard"]), is_discarded)
             if not self._hold(job, result["shard"], ending, device, misses):
                 continue
-            if isinstance(ending, list):
-                self._deliver(job, [*zip(batch, ending, misses, strict=False)], device, result, kept)
-            elif isinstance(ending, Failure):
+            if isinstance(ending, Failure):
                 self._crashed(batch, ending)
-            else:
+            elif isinstance(ending, ResultError):
                 self._fail(batch, ending)
+            else:
+                repeated = []
+                for call, record, (value, error, _), miss, repeats in zip(batch, records, endings, misses, again, strict=False):
+                    if repeats or is_discarded:
+                        call.repeats += repeats and miss is not REPEAT
+                        repeated.append(call)
+                    else:
+                        job.missed.delivered(error)
+                        self._deliver(call, record, result, value, error, miss)
+                self._console.finish(result.get("stored_as", result["shard"]))
+                if kept is not None:
+                    kept.delivered()
+                self._put_back(repeated)
+                self._count_finished(len(records) - len(repeated))
 
     def _read(self, job: OpenJob, result: Mapping[str, Any], calls: int, device: str) -> tuple[bool, _Ending, KeptOutput | None]:
         """Whether the shard may have printed something, how it has ended, and what it has kept."""
@@ -522,37 +557,19 @@ class Dispatcher:
             return True
 
     def _deliver(
-        self,
-        job: OpenJob,
-        calls: list[tuple[Call, Record, GridError | None]],
-        device: str,
-        result: Mapping[str, Any],
-        kept: KeptOutput | None,
+        self, call: Call, record: Record, result: Mapping[str, Any], value: Any, error: BaseException | None, miss: GridError | None
     ) -> None:
         assert self._session is not None
-        repeated: list[Call] = []
-        for call, record, miss in calls:
-            value, error, may_repeat = self._ending(record, device, kept)
-            job.missed.delivered(error)
-            show_printed(record, self._console, result.get("stored_as", result["shard"]))
-            if miss is REPEAT or (may_repeat and call.repeats < MAX_REPEATS):
-                # Each repetition for a file has more files, so they end.
-                call.repeats += miss is not REPEAT
-                repeated.append(call)
-            else:
-                if miss is not None:
-                    error = with_cause(miss, error)
-                elif record.files:
-                    error = self._session.outputs.deliver(record.files, result, error, call.submitted_at)
-                future = call.receiver if isinstance(call.receiver, Future) and record.outcome in (Outcome.VALUE, Outcome.PICKLE) else None
-                if future is not None and (call.control.keeps or future.has_dependents):
-                    data = bytes([record.outcome]) + record.payload
-                    future.copy_result = functools.partial(read_result, data, self._options.pickle_results)
-                call.finish(value, error)
-        if kept is not None:
-            kept.delivered()
-        self._put_back(repeated)
-        self._count_finished(len(calls) - len(repeated))
+        show_printed(record, self._console, result.get("stored_as", result["shard"]))
+        if miss is not None:
+            error = with_cause(miss, error)
+        elif record.files:
+            error = self._session.outputs.deliver(record.files, result, error, call.submitted_at, self._session.inputs.origin.sent)
+        future = call.receiver if isinstance(call.receiver, Future) and record.outcome in (Outcome.VALUE, Outcome.PICKLE) else None
+        if future is not None and (call.control.keeps or future.has_dependents):
+            data = bytes([record.outcome]) + record.payload
+            future.copy_result = functools.partial(read_result, data, self._options.pickle_results)
+        call.finish(value, error)
 
     def _ending(self, record: Record, device: str, kept: KeptOutput | None = None) -> tuple[Any, BaseException | None, bool]:
         """Result, exception, and whether a new environment may help. It never raises, because no other thread would finish the call."""

@@ -298,7 +298,7 @@ class Executor(concurrent.futures.Executor):
         connection = self._connect()  # Its own, so that the results can be read after a shutdown.
         iterator = results()
         weakref.finalize(iterator, connection.close)
-        collection = _detached.Collection(connection, self._options, name, self._dispatcher.origin)
+        collection = _detached.Collection(connection, self._options.in_working_directory(), name, self._dispatcher.origin)
         return iterator
 
     def shutdown(self, wait: bool = True, *, cancel_futures: bool = False) -> None:
@@ -310,8 +310,6 @@ class Executor(concurrent.futures.Executor):
         except KeyboardInterrupt:
             self._dispatcher.abort()
             raise
-        if wait and self._dispatcher.late_errors:
-            raise self._dispatcher.late_errors.pop()
 
     def __exit__(self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None) -> Literal[False]:
         if isinstance(error, KeyboardInterrupt):
@@ -336,18 +334,12 @@ class Executor(concurrent.futures.Executor):
             # A global that only the initializer's code reads, such as a connection, stays as the worker has it.
             packed = session.packer.pack(fn, "the function", takes_futures=True, also=())
         # One object for equal functions, so that the waiting calls and their batch hold it once.
-        if packed == last:
-            packed = last
-        else:
-            is_thorough = session.has_changed_imports(packed) or is_thorough
+        packed = last if packed == last else packed
         self._last_function = (None, None) if packed.futures else (packed, PlainFunction(fn, packed.pickled[1]))
         return packed, self._dispatcher.settings(is_thorough)
 
     def _call(self, packed: tuple[Packed, Packed], kind: Hashable, args: tuple[Any, ...], kwargs: dict[str, Any], to: Receiver) -> Call:
-        session = self._dispatcher.session()
-        arguments = session.packer.pack_arguments(args, kwargs)
-        has_changed = arguments.pickled[1] is not None and session.has_changed_imports(arguments)
-        return Call(packed[0], arguments, kind, to, self._dispatcher.settings(True) if has_changed else packed[1], self._control)
+        return Call(packed[0], self._dispatcher.session().packer.pack_arguments(args, kwargs), kind, to, packed[1], self._control)
 
     def _add(self, packed: tuple[Packed, Packed], kind: Hashable, args: tuple[Any, ...], kwargs: dict[str, Any], to: Receiver) -> None:
         self._dispatcher.add(self._call(packed, kind, args, kwargs, to))
@@ -426,9 +418,6 @@ def _finish_at_exit() -> None:
                 dispatcher.abort()
             else:
                 dispatcher.close(wait=True)
-    for dispatcher in dispatchers:
-        if dispatcher.late_errors:
-            raise dispatcher.late_errors.pop()
 
 
 if hasattr(os, "register_at_fork"):

@@ -3,9 +3,10 @@
 import math
 import os
 import re
+import sys
 import warnings
 from collections.abc import Iterable, Mapping
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Any
 
@@ -132,6 +133,13 @@ class Options:
         if own := [name for name in self.job or {} if name in _OWN_FIELDS]:
             raise ValueError(f"job cannot set {own[0]!r}, which the executor sets")
 
+    def in_working_directory(self) -> "Options":
+        """A pool's workers start in that of the first call. `files` and `outputs` keep their meaning."""
+        if (cwd := Path.cwd()) == self.cwd:
+            return self
+        outputs = self.outputs and output_patterns(self.cwd / each for each in self.outputs)
+        return replace(self, cwd=cwd, files=tuple(str(self.cwd / each) for each in self.files), outputs=outputs)
+
     @property
     def variables(self) -> set[str]:
         """The environment variables that the workers get."""
@@ -151,6 +159,9 @@ class Options:
         seed = spec.get("env", {}).get("PYTHONHASHSEED") or os.environ.get("PYTHONHASHSEED", "")
         calls = self.max_tasks_per_child and str(self.max_tasks_per_child)
         variables = {"PYTHONHASHSEED": seed if seed.isdecimal() else "0", CALLS_VARIABLE: calls}
+        digits = getattr(sys.flags, "int_max_str_digits", -1)
+        variables["PYTHONOPTIMIZE"] = str(sys.flags.optimize) if sys.flags.optimize else None
+        variables["PYTHONINTMAXSTRDIGITS"] = None if digits in (-1, 4300) else str(digits)
         fields = {
             **environment,
             "run": [*environment["run"], "portable", str(self.result_mib * 2**20), "pickle" if self.pickle_results else "data"],

@@ -8,7 +8,7 @@ from typing import Any, NamedTuple
 from ._console import Console, printable
 from ._decode import decode, malformed
 from ._decode.checks import exact
-from ._errors import RUN_MAIN_FIX, RemoteTraceback, ResultError, StartError, TooLargeError, UnpicklableError, not_data
+from ._errors import RUN_MAIN_FIX, GridError, RemoteTraceback, ResultError, StartError, TooLargeError, UnpicklableError, not_data
 from ._kept import KeptOutput
 from ._options import MAX_RESULT_MIB, Options
 from ._pickler import source_files
@@ -65,6 +65,7 @@ def ending_of(record: Record, options: Options, device: str, kept: KeptOutput | 
             failure = StartError("WORKER_START_FAILED", f"The initializer raised {type(error).__name__} on {device}.")
             if outcome == Outcome.TOP_RAISED:
                 message = f"The script raised {type(error).__name__} above its __main__ guard on {device}."
+                message += f" {printable(str(error))[:1000]}" if isinstance(error, GridError) else ""
                 failure = StartError("WORKER_START_FAILED", message, path="run_main", fix=RUN_MAIN_FIX)
             failure.__cause__ = error
             return None, failure

@@ -23,8 +23,7 @@ from ._pickling import Packed, Packer, globals_of, pickle_whole
 from ._program.changes import Changes
 from ._program.secrets import secret_lines
 from ._program.top import current_top
-from ._worker.messages import INITIALIZER_FILE, SETUP_FILE, TIMES_FILE, Key, Outcome, Settings, Setup
-from ._worker.objects import is_own_module
+from ._worker.messages import INITIALIZER_FILE, SETUP_FILE, TIMES_FILE, Outcome, Settings, Setup
 
 
 class Session:
@@ -46,7 +45,6 @@ class Session:
         job = options.job or {}
         self._changes = Changes({"PYTHONHASHSEED", *options.variables}, top)
         self._lock = threading.RLock()
-        self._imported_digests: dict[Key, bytes] = {}
         self._examined_at = self._examining_seconds = 0.0
         self.has_unexamined_files = False
         self._settings: Settings | None = None
@@ -78,19 +76,18 @@ class Session:
             self.environment = describe(
                 self.connection, pip=options.pip, conda=options.conda, gpu=options.gpus > 0, systems=options.systems, defers=self.defers
             )
-            own = self.environment.own_files
+            own, top = self.environment.own_files, self.packer.top
             self._changes.note_sent(own)
             settings, _ = self._take_settings()
-            layout, files, links = self.inputs.place(own, with_empty=self.defers)
+            layout, files, links = self.inputs.place(own, with_empty=self.defers, start=top.folder if top else None)
             self.packer.roots = tuple(client for client, _ in layout.roots if layout.translates)
             self._package_data = [file for file in own.values() if file.suffix != ".py"]
             self._versions = _versions_of([*files.values(), *self._package_data])
             bundles = upload_bundles(self.connection, files, links)
             versions = {name: version for name, file in files.items() if (version := self._versions[file])}
             if versions:
-                listed = pickle.dumps([(name, modified) for name, (_, modified, _) in versions.items()], 5)
+                listed = pickle.dumps([(name, modified, _private_mode(files[name])) for name, (_, modified, _) in versions.items()], 5)
                 bundles.insert(0, {"object": upload_file_set(self.connection, {TIMES_FILE: listed})})
-            top = self.packer.top
             setup = {SETUP_FILE: pickle.dumps(Setup(layout, settings, [*self._changes.variables.items()], top.source if top else None), 5)}
             setup |= {} if options.initializer is None else {INITIALIZER_FILE: options.initializer}
             bundles.append({"object": upload_file_set(self.connection, setup)})
@@ -100,14 +97,13 @@ class Session:
     def refresh(self, is_thorough: bool, is_idle: bool) -> bool:
         """Updates `settings`, and returns whether the workers' code or files are outdated.
 
-        Large values are examined if `is_thorough` or no call is unfinished, and otherwise so rarely that it takes 2 % of the time.
-        Files are examined with them, or else by `catch_up`.
+        Files are examined if `is_thorough` or no call is unfinished, and otherwise for 2 % of the time, or by `catch_up`.
         """
         with self._lock:
             if is_thorough or self._is_due(is_idle):
                 return self._examine(is_idle)
             self.has_unexamined_files = True
-            return not self._changes.seems_unchanged() and self._take_settings(is_thorough=False)[1]
+            return not self._changes.is_unchanged() and self._take_settings()[1]
 
     def _is_due(self, is_idle: bool) -> bool:
         return is_idle or time.monotonic() - self._examined_at > 50 * self._examining_seconds
@@ -134,16 +130,8 @@ class Session:
             self._versions = versions
         return has_changed
 
-    def has_changed_imports(self, packed: Packed) -> bool:
-        """Whether the value uses an object of the user's modules under a name of the script, and `settings` may lack a change of it."""
-        groups = packed.pickled[1].groups if packed.pickled[1] else ()
-        digests = {each.key: each.digest for members, _ in groups for each in members if each.origin and is_own_module(each.origin[0])}
-        has_changed = not digests.items() <= self._imported_digests.items()
-        self._imported_digests.update(digests)
-        return has_changed
-
-    def _take_settings(self, is_thorough: bool = True) -> tuple[Settings, bool]:
-        settings, has_edits = self._changes.settings(is_thorough)
+    def _take_settings(self) -> tuple[Settings, bool]:
+        settings, has_edits = self._changes.settings()
         if settings != self._settings or self.settings.files:
             self.settings = self.packer.pack(settings, "the settings")
             self._settings = settings
@@ -164,6 +152,11 @@ class Session:
         if type(error.msg) is str and (note := self.environment.explain(error.name)):
             error.msg = f"{error.msg}. {note}"
         return False
+
+
+def _private_mode(file: Path) -> int:
+    """Zero if others can read the file. A call's copy of any other must not become readable."""
+    return 0 if (mode := file.stat().st_mode) & 0o004 else mode & 0o777
 
 
 def _versions_of(files: Iterable[Path]) -> dict[Path, Version | None]:

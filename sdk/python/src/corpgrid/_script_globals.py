@@ -3,11 +3,13 @@
 Globals that share an object, or refer to each other's definitions, are pickled together.
 """
 
+import contextlib
 import enum
 import graphlib
 import itertools
 import logging
 import operator
+import os
 import sys
 import types
 import zlib
@@ -16,6 +18,8 @@ from typing import Any, NamedTuple
 
 from ._errors import UnpicklableError
 from ._pickler import Pickler, Surveyor, is_atom, is_definition, is_script, may_look_up_globals, names_in, origin_of, sent_globals
+from ._program.process import arguments
+from ._program.secrets import holds_secret, is_secret_variable
 from ._program.top import Top
 from ._worker.language import is_lazy
 from ._worker.messages import Key, Script
@@ -198,16 +202,38 @@ def _dump_alone(key: Key, dump: Dumper, top: Top | None) -> Dump:
     return dump([value], [key], Pickler) if survey.pickler.has_shared_memory else survey
 
 
-def _groups_of(members: list[Global], dump: Dumper) -> list[Group]:
+def _data_of_top(members: list[Global], dump: Dumper, top: Top | None) -> Dump | None:
+    """None if the worker keeps its own values, as it does if they look secret or have paths of this machine."""
+    names = [each.key[1] for each in members]
+    if top is None or not all(each.origin is None and top.is_data(each.key[1], _value_of(each.key)) for each in members):
+        return None
+    with contextlib.suppress(UnpicklableError):
+        dumped = dump([_value_of(each.key) for each in members], [each.key for each in members], Pickler)
+        if not top.sendable.keys() >= {*names}:
+            data = b"".join(dumped.stream)
+            texts = [value for name, value in os.environ.items() if len(value) > 5 and is_secret_variable(name, value)]
+            texts += [str(each) for each, sent in zip(sys.argv, arguments(), strict=False) if sent is None]
+            texts += [
+                each for each in (os.path.dirname(os.path.abspath(top.source.file)), os.getcwd(), os.path.expanduser("~")) if len(each) > 1
+            ]
+            is_local = any(os.fsencode(each) in data for each in texts)
+            # A table of that size would take seconds, and is no secret.
+            is_secret = len(data) < 2**18 and any(holds_secret(name, data) for name in names)
+            top.sendable.update(dict.fromkeys(names, not (is_local or is_secret)))
+        return dumped if top.sendable[names[0]] else None
+    return None
+
+
+def _groups_of(members: list[Global], dump: Dumper, top: Top | None) -> list[Group]:
     own = [each for each in members if not each.is_from_top]
     if not own or len(members) == 1:
-        return [(members, own[0].alone if own else None)]
+        return [(members, own[0].alone if own else _data_of_top(members, dump, top))]
     try:
         return [(members, dump([_value_of(each.key) for each in members], [each.key for each in members], Pickler))]
     except UnpicklableError:
         if len(own) == len(members):
             raise
-    return [([each for each in members if each.is_from_top], None), *_groups_of(own, dump)]
+    return [([each for each in members if each.is_from_top], None), *_groups_of(own, dump, top)]
 
 
 def gather(needs: Sequence[Key], dump: Dumper, top: Top | None) -> list[Group]:
@@ -247,4 +273,4 @@ def gather(needs: Sequence[Key], dump: Dumper, top: Top | None) -> list[Group]:
         if (weakest := min(cycle - needed, default=None)) is None:
             merge([user for user, _ in cycle])
         optional = {edge for edge in optional if edges[edge] != weakest}
-    return [group for first in order for group in _groups_of([found[key] for key in groups[first]], dump)]
+    return [group for first in order for group in _groups_of([found[key] for key in groups[first]], dump, top)]

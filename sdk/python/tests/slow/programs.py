@@ -299,6 +299,44 @@ FILES = {
     "file that is named exactly": Program(f"{SAVE}\nrun(save, 'data/a.txt', files='data', outputs='data/a.txt')", DATA),
     "file that is not named exactly": Program(f"{SAVE}\nrun(save, 'data/a.txt', outputs='data')", DATA, "would replace a file of yours"),
     "importable output": Program(f"{SAVE}\nrun(save, 'json.py', outputs='.')", differs="device is not trusted"),
+    "filters and extras of log records": Program("""
+        import contextvars, decimal, io, logging
+        job, memory = contextvars.ContextVar("job", default="-"), io.StringIO()
+        def add_job(record):
+            record.job = job.get()
+            return True
+        def mask(record):
+            record.args = ("***",)
+            return True
+        first = logging.StreamHandler(sys.stdout)
+        first.addFilter(add_job)
+        logging.basicConfig(handlers=[first], format="%(job)s %(message)s %(shape)s %(cost).2f")
+        logging.root.addHandler(logging.StreamHandler(memory))
+        def pay():
+            job.set("one")
+            logging.warning("card %s", "4111", extra={"shape": (1, 2), "cost": decimal.Decimal("1.5")})
+            return memory.getvalue()
+        if __name__ == "__main__":
+            logging.root.addHandler(second := logging.StreamHandler(sys.stderr))
+            second.addFilter(mask)
+            print(run(pay))
+    """),
+    "streams that the top has made": Program("""
+        import io, os
+        sys.stdout, errors = io.TextIOWrapper(sys.stdout.buffer), os.fdopen(os.dup(2), "w", buffering=1)
+        def work(): print("out"), print("error", file=errors)
+        if __name__ == "__main__":
+            run(work)
+    """),
+    "folder that the program adds to PATH": Program(
+        """
+        import os, subprocess
+        os.chmod("bin/sort", 0o755)
+        os.environ["PATH"] = os.path.abspath("bin") + ":" + os.environ["PATH"]
+        print(run(subprocess.getoutput, "sort </dev/null"))
+        """,
+        {"bin/sort": "#!/bin/sh\necho ours\n"},
+    ),
     "output by default": Program(f"{SAVE}\nrun(save, 'out/1.txt')"),
     "output at an absolute path": Program(f"{SAVE}\nrun(save, Path('out/1.txt').resolve())"),
     "output of a subprocess": Program("import os\nPath('out').mkdir()\nprint(run(os.system, 'echo 1 > out/1.txt'))"),

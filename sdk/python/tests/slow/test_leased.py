@@ -36,6 +36,7 @@ def job_of(executor: corpgrid.Executor) -> str:
 def test_calls_share_a_lease_and_their_output_is_shown_before_the_end(api: Connection, capsys: pytest.CaptureFixture[str]) -> None:
     with corpgrid.Executor(1, **LEASED) as executor:
         assert [executor.submit(abs, -n).result() for n in range(200)] == list(range(200))
+        assert not any(executor.submit(time.sleep, 1e-4).result() for _ in range(50))  # A call that waits is examined for misses.
         executor.submit(print, "grüß dich").result()
         job = job_of(executor)
     assert capsys.readouterr().out == "grüß dich\n"

@@ -19,7 +19,7 @@ os.remove("data/shop.db-shm")
 os._exit(0)
 """
 PROGRAM = """
-import importlib.metadata, json, sqlite3, subprocess, sys, uuid, corpgrid
+import importlib.metadata, json, os, sqlite3, subprocess, sys, uuid, corpgrid
 def count(_):
     return sqlite3.connect("data/shop.db").execute("select count(*) from t").fetchone()[0]
 def shell(line):
@@ -48,16 +48,22 @@ def run(expression: str, **options: object) -> tuple[str, list[str]]:
     return ended.stdout.strip(), advised
 
 
-def test_sqlite_without_its_log_runs_again_with_it() -> None:
-    assert run(COUNT, files=["data/shop.db"], outputs=[]) == ("2", [])
+@pytest.mark.parametrize("durable", [True, False])
+def test_a_call_that_runs_again_prints_once(durable: bool) -> None:
+    Path("data/a.txt").write_text("found\n")
+    expression = "[grid.submit(os.system, line).result() for line in ('echo first', 'echo second; cat data/a.txt')]"
+    assert run(expression, durable=durable) == ("first\nsecond\nfound\n[0, 0]", [])
 
 
-@pytest.mark.parametrize(
-    ("expression", "durable", "printed"), [(COUNT, False, "1"), ("next(grid.map(count, [0], detach=uuid.uuid4().hex))", True, "")]
-)
-def test_a_call_that_cannot_run_again_raises_and_the_advice_works(expression: str, durable: bool, printed: str) -> None:
-    assert run(expression, durable=durable, files=["data/shop.db"], outputs=[]) == (printed, ["data/shop.db-wal"])
-    assert run(expression, durable=durable, files=["data/shop.db", "data/shop.db-wal"], outputs=[]) == ("2", [])
+@pytest.mark.parametrize("durable", [True, False])
+def test_sqlite_without_its_log_runs_again_with_it(durable: bool) -> None:
+    assert run(COUNT, durable=durable, files=["data/shop.db"], outputs=[]) == ("2", [])
+
+
+def test_a_call_that_cannot_run_again_raises_and_the_advice_works() -> None:
+    expression = "next(grid.map(count, [0], detach=uuid.uuid4().hex))"
+    assert run(expression, files=["data/shop.db"], outputs=[]) == ("", ["data/shop.db-wal"])
+    assert run(expression, files=["data/shop.db", "data/shop.db-wal"], outputs=[]) == ("2", [])
 
 
 def test_a_subprocess_of_a_later_call_misses_a_hidden_file_and_one_above_the_project() -> None:
@@ -70,9 +76,10 @@ def test_a_subprocess_of_a_later_call_misses_a_hidden_file_and_one_above_the_pro
     assert run(expression, watch=False) == ("[]", [])
 
 
-def test_a_subprocess_that_writes_into_an_unsent_folder_runs_again() -> None:
-    assert run("grid.submit(shell, 'echo 1 > data/new.txt && echo written').result()") == ("['written']", [])
-    assert Path("data/new.txt").read_text() == "1\n"
+@pytest.mark.parametrize("line", ["echo 1 > data/new", "mkdir data/new", "touch a; mv a data/new", "touch a; ln -s ../a data/new"])
+def test_a_subprocess_that_writes_into_an_unsent_folder_runs_again(line: str) -> None:
+    assert run(f"grid.submit(shell, '{line} && echo written').result()") == ("['written']", [])
+    assert Path("data/new").exists()
 
 
 def test_the_listing_of_a_subprocess_counts_and_that_of_the_worker_does_not() -> None:

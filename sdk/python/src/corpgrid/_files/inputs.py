@@ -2,6 +2,7 @@
 
 import contextlib
 import glob
+import itertools
 import os
 import sys
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
@@ -30,7 +31,8 @@ class Inputs:
         self._outputs = outputs
         self._added: frozenset[Path] = frozenset()
         """The files and folders of the project, once a call has missed one."""
-        self.origin = _origin_of(cwd, cwd, [cwd], [])
+        self._links: dict[Path, Path] = {}
+        self.origin = _origin_of(cwd, cwd.parent, [cwd], [])
         """That of the last `place`."""
 
     def _named(self, must_exist: bool) -> Iterator[Path]:
@@ -69,7 +71,15 @@ class Inputs:
             folders = {*map(Path, listing.folders)}
             folders = folders if len(folders) <= _MAX_FOLDERS else folders & beside
             self._added |= {path for path in files | folders if self._may_add(path)}
-        return self._added
+            links = (each for each in map(Path, listing.withheld) if each.name[0] != "." and each.is_symlink() and self._may_add(each))
+            targets = {each: cwd / each.resolve().relative_to(cwd.resolve()) for each in links if each.is_dir()}
+            self._links = {link: target for link, target in targets.items() if target in self._added and link.parent in self._added}
+        return self._added | self._linked()
+
+    def _linked(self) -> set[Path]:
+        """The added paths as the links to folders show them."""
+        pairs = itertools.product(self._links.items(), self._added)
+        return {link / path.relative_to(target) for (link, target), path in pairs if path.is_relative_to(target)}
 
     def _may_add(self, path: Path) -> bool:
         name = path.relative_to(self._cwd).as_posix()
@@ -86,10 +96,13 @@ class Inputs:
                 if path.is_file() and path.stat().st_size <= _MAX_OUTPUT_BYTES and not is_secret_file(name) and "/." not in f"/{name}":
                     yield path
 
-    def place(self, own_files: Mapping[str, Path], with_empty: bool = False) -> tuple[Layout, dict[str, Path], dict[str, str]]:
+    def place(
+        self, own_files: Mapping[str, Path], with_empty: bool = False, start: Path | None = None
+    ) -> tuple[Layout, dict[str, Path], dict[str, str]]:
         """The layout, the files by their paths on the worker, and links to those that lie beside a module, with their targets.
 
         `with_empty` adds the project's empty folders, into which calls probably write. That saves their repetition.
+        `start` is the folder in which the top of the script has started.
         """
         cwd, files = self._cwd, self.find()
         code = {file.parents[path.count("/")] for path, file in own_files.items()}
@@ -97,15 +110,14 @@ class Inputs:
         script = Path(os.path.abspath(main)).parent if main else cwd
         named = list(self._named(False))
         folders = [cwd, *([script] if any(path.is_relative_to(script) for path in named) else [])]
-        base = Path(os.path.commonpath([*folders, *(path if path.is_dir() else path.parent for path in named)]))
-        top = Path() if {base, *code} == {cwd} else Path(MIRROR)
+        # The top may change to the working directory from there, or from the script's folder.
+        earlier = [] if start in (None, cwd) else [each for each in (start, script) if each and each.anchor == cwd.anchor]
+        base = Path(os.path.commonpath([*folders, *earlier, *(path if path.is_dir() else path.parent for path in named)])).parent
 
         def place_of(path: Path) -> str:
-            return (top / path.relative_to(base)).as_posix()
+            return (MIRROR / path.relative_to(base)).as_posix()
 
-        links = {
-            file.relative_to(root).as_posix(): place_of(file) for root in code if top.name for file in files if file.is_relative_to(root)
-        }
+        links = {file.relative_to(root).as_posix(): place_of(file) for root in code - {cwd} for file in files if file.is_relative_to(root)}
         roots = {path for path in (*folders, *named) if path != path.parent}
         outermost = [(str(path), place_of(path)) for path in sorted(roots) if roots.isdisjoint(path.parents)]
         translates = bool(self._files or self._outputs or self._added)
@@ -113,9 +125,16 @@ class Inputs:
         made = [*self._folders_for_outputs(named), *filter(Path.is_dir, self._added), *(_empty_folders(cwd) if with_empty else ())]
         names = sorted({Path(os.path.relpath(folder, cwd)).as_posix() for folder in made})
         layout = Layout(place_of(cwd), outermost, translates, f"{beside}/{os.path.basename(main or '-')}", self._outputs, names)
-        sent = {*files, *own_files.values(), *made}
+        is_searched = cwd in code or any(os.path.abspath(each) == str(cwd) for each in sys.path)
+        modules = [path for path, file in own_files.items() if file == cwd / path] if is_searched else None
+        layout = layout._replace(
+            start=os.path.relpath(earlier[0] if earlier else cwd, cwd).replace(os.sep, "/"), modules=modules, umask=_umask()
+        )
+        linked = [(link.relative_to(cwd).as_posix(), os.path.relpath(target, link.parent)) for link, target in self._links.items()]
+        layout = layout._replace(links=sorted(linked))
+        sent = {*files, *own_files.values(), *made, *self._linked()}
         sent |= {each for folder in {path.parent for path in sent} for each in (folder, *folder.parents)}
-        origin = _origin_of(cwd, base, [*code, base.parent] if top.name else [cwd], sent)
+        origin = _origin_of(cwd, base, [*code, base.parent], sent)
         self.origin = origin._replace(places=[(f"{_SCRIPT_FOLDER}/", script), *origin.places], translates=translates)
         return layout, {place_of(file): file for file in files}, {path: target for path, target in links.items() if path not in own_files}
 
@@ -138,6 +157,11 @@ def _origin_of(cwd: Path, mirrored: Path, tops: list[Path], sent: Iterable[Path]
     """`tops` are the folders for which the worker's own folder stands. In a sandbox, any number of `..` leads from there to the root."""
     places = [(f"{MIRROR}/", mirrored), *(("", top) for top in tops), *(("/", above) for above in mirrored.parents[:2])]
     return Origin(cwd, places, set(sent))
+
+
+def _umask() -> int:
+    os.umask(mask := os.umask(0o077))
+    return mask & 0o077 if os.name == "posix" else 0o022
 
 
 def _is_project(folder: Path) -> bool:

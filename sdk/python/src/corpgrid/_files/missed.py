@@ -13,13 +13,15 @@ from typing import Any, NamedTuple
 
 from .._console import notice
 from .._decode import decode, malformed
-from .._errors import GridError, NotReproducibleError, OutputError, ResultError
+from .._errors import RUN_MAIN_FIX, GridError, NotReproducibleError, OutputError, ResultError
 from .._options import Options
 from .._outcomes import Record
+from .._worker.files import digest_of
 from .._worker.messages import Outcome
 from .._worker.patterns import found_by, is_cache, literal_start
 from .local_disk import LocalDisk
-from .record import Miss, MissFinder, Origin, delay_of, named, notes_on
+from .project import is_of_tool
+from .record import Miss, MissFinder, Origin, named, notes_on
 
 _MAX_ADVISED = 8
 _MAX_MATCHES = 1_000_000
@@ -31,14 +33,15 @@ REPEAT = GridError("REPEAT", "The call has missed a file that the next job has."
 class _Report(NamedTuple):
     searches: Sequence[tuple[str, int | None]] = ()
     strays: Sequence[str] = ()
-    discarded: Sequence[str] = ()
+    discarded: Mapping[str, bytes] = {}
 
 
 def _report_of(record: Record) -> _Report:
     with contextlib.suppress(TypeError, ValueError):
         report = _Report(*decode(record.report)) if record.report else _Report()
         texts = [*(pattern for pattern, _ in report.searches), *report.strays, *report.discarded]
-        if all(type(text) is str for text in texts) and all(type(count) in (int, type(None)) for _, count in report.searches):
+        has_counts = all(type(count) in (int, type(None)) for _, count in report.searches)
+        if all(type(text) is str for text in texts) and has_counts and type(report.discarded) is dict:
             return report
     raise malformed("its report of files is invalid")
 
@@ -58,7 +61,7 @@ class MissedFiles:
         main = getattr(sys.modules.get("__main__"), "__file__", None)
         self._script = Path(os.path.abspath(main)) if main else options.cwd
         self._explained: set[Path] = {self._script}
-        """The paths whose absence from a record means nothing: workers have reported them, or written their own."""
+        """The paths that a record may show as missing, although workers have written their own."""
         self._searched: set[tuple[Path, bool]] = set()
         """The folders in which Python code has searched, each with whether it went deeper. A record lacks the patterns."""
         self._spoiled: dict[object, GridError] = {}
@@ -66,7 +69,6 @@ class MissedFiles:
         self._records: tuple[int, Any] | None = None
         self.needs_new_workers = False
         self._has_failed = False
-        self._sent_at = 0.0
 
     def next_results(self) -> None:
         """The records that were read so far may lack the shards of these."""
@@ -75,23 +77,22 @@ class MissedFiles:
     def check(self, result: Mapping[str, Any], records: Sequence[Record], sent_at: float) -> list[GridError | None]:
         """For each call of a shard: `REPEAT`, the error that replaces its result, or None."""
         device = result.get("device")
-        self._sent_at = sent_at
         if not any(record.report for record in records):
             return [self._spoiled.get(device)] * len(records)
         try:
             reports = [*map(_report_of, records)]
         except ResultError as error:
             return [error] * len(records)
-        discarded = {self._path_of(name) for report in reports for name in report.discarded}
-        self._explained |= discarded
-        own = [[miss for miss in self._searched_for(report, sent_at) if miss.path not in discarded] for report in reports]
+        discarded = {self._path_of(name): digest for report in reports for name, digest in report.discarded.items()}
+        self._explained.update(discarded)
+        own = [[miss for miss in self._searched_for(report, sent_at) if not _has_stand_in(miss.path, discarded)] for report in reports]
         reported = {miss.path for misses in own for miss in misses}
         shared = [miss for miss in self._recorded(result, sent_at) if miss.path not in reported]
-        if not self._options.durable:
-            self._explained |= reported
         verdicts = []
         for record, report, misses in zip(records, reports, own, strict=True):
             verdict = self._spoiled.get(device) or self._judge([*misses, *(shared if record.report else ())], report.strays)
+            if record.outcome == Outcome.TOP_RAISED and type(verdict) is NotReproducibleError and RUN_MAIN_FIX not in str(verdict.fix):
+                verdict = NotReproducibleError(verdict.code, verdict.message, path="files", fix=f"{verdict.fix} {RUN_MAIN_FIX}")
             if verdict is not None and type(verdict) is not OutputError and (record.outcome != Outcome.RAISED or report.discarded):
                 self._spoiled[device] = verdict
             self.needs_new_workers |= verdict is REPEAT or bool(self._spoiled)
@@ -102,31 +103,29 @@ class MissedFiles:
         """A call has ended, perhaps with an error that the sandbox caused."""
         self._has_failed |= isinstance(error, OSError | subprocess.SubprocessError) and not isinstance(error, FileNotFoundError)
 
-    def finish(self, record: Mapping[str, Any] | None) -> GridError | None:
-        """Takes the record of the whole job. With `durable=False`, it may show a miss whose call has been delivered."""
+    def finish(self, record: Mapping[str, Any] | None) -> None:
+        """Takes the record of the whole job."""
         if record is None or not self._options.watch:
-            return None
+            return
         for text in notes_on(record, self._has_failed):
             notice(text)
-        if self._options.progress and (delay := delay_of(record)):
-            notice(f"{delay}; Executor(watch=False) saves that time")
-        if self._options.durable or self._spoiled:
-            return None
-        misses = [miss for miss in self._counted(record["observations"], self._sent_at) if miss.how != "created"]
-        return self._error_for(misses) if misses else None
 
     def _path_of(self, name: str) -> Path:
         return Path(os.path.normpath(self._options.cwd / name))
 
     def _searched_for(self, report: _Report, sent_at: float) -> Iterator[Miss]:
-        """It looks only in and beside the project, because the device chose the patterns."""
+        """It looks only in and beside the project and at the hidden files of the home, because the device chose the patterns."""
         cwd = self._options.cwd
         for pattern, count in report.searches:
             with contextlib.suppress(OSError, ValueError):
+                home = Path(os.path.expanduser("~")) if pattern.startswith("~/.") else None
+                if home and is_cache(str(home), pattern[2:]):
+                    continue
+                pattern = glob.escape(str(home)) + pattern[1:] if home else pattern
                 is_absolute = os.path.isabs(pattern)
                 start = literal_start(pattern)
                 folder = self._path_of(start)
-                allowed = [each for each in (cwd, self._script.parent, cwd if is_absolute else cwd.parent) if each != each.parent]
+                allowed = [each for each in (home or cwd, self._script.parent, cwd if is_absolute else cwd.parent) if each != each.parent]
                 if not any(map(folder.is_relative_to, allowed)) or not self._disk.find(folder):
                     continue
                 if start != pattern:
@@ -134,7 +133,8 @@ class MissedFiles:
                 found = [*map(Path, itertools.islice(found_by(os.path.join(glob.escape(str(cwd)), pattern)), _MAX_MATCHES))]
                 # Another process may have sent the files of a detached map.
                 for path in found if count is None or len(found) > count else ():
-                    if (is_absolute or path not in self._origin.sent) and self._is_missed(path, sent_at):
+                    is_unlisted = pattern.endswith("/.*") and (is_of_tool(path.name) or self._disk.is_private(path))
+                    if not is_unlisted and (is_absolute or path not in self._origin.sent) and self._is_missed(path, sent_at):
                         yield Miss(path, "absolute" if is_absolute else "relative", self._disk.is_private(path))
 
     def _is_missed(self, path: Path, sent_at: float) -> bool:
@@ -145,9 +145,9 @@ class MissedFiles:
 
     def _recorded(self, result: Mapping[str, Any], sent_at: float) -> list[Miss]:
         """What libraries and subprocesses have missed in a shard."""
-        if not (self._options.watch and self._options.durable):
+        if not self._options.watch or result.get("is_reply"):
             return []
-        shard = result["shard"]
+        shard = result.get("stored_as", result["shard"])
         if self._records is None or not 0 <= shard - self._records[0] < _RECORDS_PER_PAGE:
             self._records = shard, self._get(f"/records?from={shard}")
         attempts = [
@@ -180,7 +180,7 @@ class MissedFiles:
         if misses := [miss for miss in misses if miss.how != "created"]:
             return self._error_for(misses)
         if strays:
-            message = "A call has deleted a file, made a link to no file, or written outside the working directory"
+            message = "A call has deleted a file or a folder, or written outside the working directory"
             message += f", which cannot arrive here: {named(strays)}."
             fix = "Write below the working directory, and use `tempfile` for scratch files. With outputs=[...], other changes are ignored."
             return OutputError("OUTPUT_REFUSED", message, fix=fix)
@@ -197,6 +197,13 @@ class MissedFiles:
         if not public:
             fix = 'Such a file may hold secrets. If the call needs one, use Executor(job={"secrets": [...]}).'
         return NotReproducibleError("NOT_SENT", f"A call found no {named(names.values())} on its worker.", path="files", fix=fix)
+
+
+def _has_stand_in(path: Path, discarded: Mapping[Path, bytes]) -> bool:
+    """Whether the worker's run of the top has written the file too, and has either not looked at it or given it the same content."""
+    with contextlib.suppress(OSError):
+        return path in discarded and (not discarded[path] or discarded[path] == digest_of(path))
+    return False
 
 
 def with_cause(miss: GridError, raised: BaseException | None) -> GridError:

@@ -1,15 +1,17 @@
 """Writes the files that calls have sent back. The device chose their names and contents, so each is checked here."""
 
 import hashlib
+import itertools
 import json
 import os
 import re
 import shutil
+import stat
 import sys
 import threading
 import time
 import uuid
-from collections.abc import Mapping
+from collections.abc import Mapping, Set
 from pathlib import Path
 from typing import Any
 
@@ -19,10 +21,12 @@ from .._decode import decode, malformed
 from .._errors import GridError, OutputError
 from .._options import Options
 from .._worker.files import digest_of
+from .._worker.messages import CONTINUED
 from .._worker.patterns import literal_start, matches
 from .._worker.rename import replace
+from .._worker.system import descriptors_of
 from .names import StoredNames
-from .returned import ReturnedFiles
+from .returned import ReturnedFiles, link_digest
 
 _BAD_NAME = re.compile(r"\.{0,2}|.*[\x00-\x1f\x7f-\x9f\\\u200c-\u200f\u202a-\u202e\u2066-\u206f\ufeff\ud800-\udfff].*", re.S)
 """macOS ignores some of these characters, so a name with them could be that of a hidden or importable file."""
@@ -34,6 +38,7 @@ _LOADED = re.compile(
     re.I,
 )
 """Hidden names, and what Python would import or Windows would start from the working directory."""
+_TRUST = 'use Executor(job={"constraints": {"trusted": True}}).'
 
 
 class Outputs:
@@ -47,13 +52,15 @@ class Outputs:
         self.returned = ReturnedFiles(options.cwd)
         self._stored = StoredNames().path_of
 
-    def deliver(self, payload: bytes, result: Mapping[str, Any], raised: BaseException | None, since: float = 0) -> BaseException | None:
+    def deliver(
+        self, payload: bytes, result: Mapping[str, Any], raised: BaseException | None, since: float = 0, sent: Set[Path] = frozenset()
+    ) -> BaseException | None:
         """Takes the payload of an `Outcome.FILES` in a shard's result, and returns the call's exception, which is its own if it raised.
 
-        `since` is when the call was submitted. It may replace the files that were delivered before.
+        `since` is when the call was submitted. It may replace the files that were delivered before. Its worker has had the `sent` files.
         """
         try:
-            self._receive(payload, result, since)
+            self._receive(payload, result, since, sent)
         except Exception as error:
             if raised is None:
                 return error.with_traceback(None)
@@ -64,50 +71,69 @@ class Outputs:
         devices = self._connection.retrying(lambda: self._connection.request("GET", "/api/devices"))
         return any(each["id"] == device and each["trusted"] for each in devices)
 
-    def _receive(self, payload: bytes, result: Mapping[str, Any], since: float) -> None:
+    def _receive(self, payload: bytes, result: Mapping[str, Any], since: float, sent: Set[Path]) -> None:
         """If one file is refused, none is written."""
         parts = decode(payload)
         if type(parts) is tuple and len(parts) == 6:  # A stored result of 0.5.0.
-            parts = parts[0], *parts[3:5], []
-        if type(parts) is not tuple or [type(part) for part in parts] != [dict, dict, list, list]:
+            parts = parts[0], *parts[3:5], {}
+        if type(parts) is not tuple or [type(part) for part in parts] != [dict, dict, list, dict]:
             raise malformed("its list of files is invalid")
-        files, bases, updated, programs = parts
-        if {*map(type, [*files, *updated, *programs])} - {str} or {*map(type, files.values())} - {bytes}:
+        files, bases, updated, details = parts
+        has_details = all(
+            type(each) is tuple and [*map(type, each)] == [int, int] and max(map(abs, each)) < 2**63 for each in details.values()
+        )
+        if {*map(type, [*files, *updated, *details])} - {str} or {*map(type, files.values())} - {bytes} or not has_details:
             raise malformed("its list of files is invalid")
-        updated, programs = set(updated), set(programs)
+        updated, device = set(updated), result.get("device")
+        links = {name for name, (mode, _) in details.items() if name in files and stat.S_ISLNK(mode & 0xFFFF)}
         with self._lock:
             for name, data in files.items():
+                mode, modified = details.get(name, (0, 0))
                 try:
-                    problem = self._problem(name if data else name.removesuffix("/"), result.get("device"))
-                    if problem is None and not name.endswith("/"):
-                        problem = self._loss(name, data, bases.get(name), name in updated, since)
-                except OSError as error:
+                    problem = self._problem(name if data else name.removesuffix("/"), device, links, mode)
+                    if name in links:
+                        problem = problem or self._problem_of_link(name, os.fsdecode(data), files, sent, device)
+                    elif mode == CONTINUED:
+                        is_open = problem or descriptors_of([str(self._cwd / name)], only_writing=True)
+                        problem = problem if is_open else ("was opened above the guard, and is closed here", "Open it in the call.")
+                    elif not name.endswith("/"):
+                        problem = problem or self._loss(name, data, bases.get(name), name in updated, since, (mode, modified))
+                except (OSError, ValueError, RuntimeError) as error:
                     problem = f"cannot be written: {error}", None
                 if problem is not None:
                     raise _error(
                         f"The file {name[:300]!r} of a call on {result.get('deviceName') or 'a device'} {problem[0]}.", problem[1], files
                     )
+            folders = {each for name in files for each in Path(self._stored(name.rstrip("/")), "x").parents}
+            new = [each for each in folders if f"{each.as_posix()}/" in details and not (self._cwd / each).exists()]
             try:
                 for name, data in files.items():
                     if name.endswith("/"):
                         (self._cwd / self._stored(name[:-1])).mkdir(parents=True, exist_ok=True)
+                    elif name in links:
+                        self._write_link(name, data)
                     else:
-                        self._write(name, data, name in programs)
+                        self._write(name, data, *details.get(name, (0, 0)))
+                for folder in new:
+                    (self._cwd / folder).chmod(details[f"{folder.as_posix()}/"][0] & 0o775 | 0o700)
             except OSError as error:
                 raise _error(f"A file of a call cannot be written: {error}", None, files) from None
         if renamed := [f"{name} as {self._stored(name)}" for name in files if name[-1] != "/" and self._stored(name) != name]:
             notice(printable(f"this system cannot store the names of some outputs. It has {', '.join(renamed[:5])}."))
 
-    def _problem(self, name: str, device: str | None) -> tuple[str, str | None] | None:
+    def _problem(self, name: str, device: str | None, links: Set[str], mode: int) -> tuple[str, str | None] | None:
         parts = name.split("/")
         is_bad = any(_BAD_NAME.fullmatch(part) or (os.name == "nt" and _SHORT_NAME.fullmatch(part)) for part in parts)
+        is_bad = is_bad or any("/".join(parts[:length]) in links for length in range(1, min(len(parts), 65)))
         if is_bad or len(name) > 2048 or len(parts) > 64:
             return "has a name that cannot be used here", None
         starts = [self._cwd / self._stored(literal_start(pattern)) for pattern in self._patterns or () if matches(pattern, name)]
         starts = [self._cwd] if self._patterns is None else starts
         if not starts:
             return "matches no pattern of outputs=", "Give this executor the outputs= with which the calls were submitted."
-        real = (self._cwd / self._stored(name)).resolve()
+        path = self._cwd / self._stored(name)
+        real = path.parent.resolve() / path.name if name in links else path.resolve()
+        starts = [self._cwd if name in links and start == path else start for start in starts]
         below = [real.relative_to(start.resolve()).parts for start in starts if real.is_relative_to(start.resolve())]
         if not below:
             return "is behind a symbolic link", "Name the link itself in outputs=."
@@ -118,47 +144,107 @@ class Outputs:
         is_loaded = is_loaded or real.name.upper() == "HEAD"
         is_installed = Path(sys.prefix).resolve() in real.parents and not self._cwd.is_relative_to(sys.prefix)
         if (is_loaded or is_installed) and not self._is_trusted(device):
-            fix = 'Write it under another name, or use Executor(job={"constraints": {"trusted": True}}).'
-            return "is hidden or can be loaded as code, and that device is not trusted", fix
+            return "is hidden or can be loaded as code, and that device is not trusted", f"Write it under another name, or {_TRUST}"
+        if mode & stat.S_IWOTH and name not in links and not self._is_trusted(device):
+            return "can be written by everyone, and that device is not trusted", f"Give it another mode, or {_TRUST}"
         return None
 
-    def _loss(self, name: str, data: bytes, base: object, is_update: bool, since: float) -> tuple[str, str] | None:
+    def _problem_of_link(
+        self, name: str, target: str, files: Mapping[str, bytes], sent: Set[Path], device: str | None
+    ) -> tuple[str, str] | None:
+        """An untrusted device may link only to what it has had or written. Another file would later be sent under the link's name."""
+        path = self._cwd / self._stored(name)
+        is_same = path.is_symlink() and os.readlink(path) == target
+        if os.path.lexists(path) and not (is_same or self.returned.has(path) or name in (self._patterns or ())):
+            return _replaces(name)
+        place = Path(os.path.normpath(path.parent / target))
+        # After a link, `..` would lead elsewhere than it seems to.
+        is_plain = ".." not in itertools.dropwhile("..".__eq__, Path(target).parts)
+        if is_plain and place.is_relative_to(self._cwd) and all(self._has_no_link(each.parent) for each in (path, place)):
+            is_new = any((self._cwd / each).is_relative_to(place) for each in files if each != name)
+            existing = itertools.chain([place], () if place.is_symlink() else place.rglob("*"))
+            are_known = all(each in sent or self.returned.has(each) for each in existing if each.is_symlink() or each.is_file())
+            if are_known and (is_new or place.exists()):
+                return None
+        if self._is_trusted(device):
+            return None
+        return "links to a path that no call has had or written, and that device is not trusted", f"Write a copy, or {_TRUST}"
+
+    def _has_no_link(self, folder: Path) -> bool:
+        return not any(each.is_symlink() for each in (folder, *folder.parents) if self._cwd in each.parents)
+
+    def _loss(
+        self, name: str, data: bytes, base: object, is_update: bool, since: float, details: tuple[int, int]
+    ) -> tuple[str, str] | None:
         """`base` is the hash of the worker's file before the call. `is_update` says that the call appended to it, or read it first."""
         path, quoted = self._cwd / self._stored(name), json.dumps(name)
         present = digest_of(path) if path.exists() else None
+        is_returned = self.returned.has(path) and not path.is_symlink()
         if not is_update and present in (None, hashlib.sha256(data).digest()):
-            return None
-        if present and path in self.written and (self.written[path] >= since or (is_update and present != base)):
+            return None if not present or _has_details(path, *details) or is_returned or name in (self._patterns or ()) else _replaces(name)
+        if present and present != base and path in self.written and (self.written[path] >= since or is_update):
             how = "and this call did not overwrite it" if is_update else "with other content"
             return f"was also written by another call, {how}", "Give each call a file of its own."
-        if present and (not is_update or present == base) and self.returned.has(path):
+        if present and (not is_update or present == base) and is_returned:
             return None
         if present and name not in (self._patterns or ()):
-            return "would replace a file of yours", f"Remove that file, or name it exactly: outputs=[{quoted}]."
+            return _replaces(name)
         if present != base:
             fix = f"Remove that file, or send it with files=[{quoted}] and leave it unchanged while the call runs."
             return "was written without the present content of your file", fix
         return None
 
-    def _write(self, name: str, data: bytes, is_program: bool) -> None:
-        path, digest = self._cwd / self._stored(name), hashlib.sha256(data).digest()
+    def _write(self, name: str, data: bytes, mode: int, modified: int) -> None:
+        path = self._cwd / self._stored(name)
         # A file of the user stays theirs, although a call has written the same content.
-        is_returned = not path.exists() or self.returned.has(path)
+        is_returned = not path.exists() or (self.returned.has(path) and not path.is_symlink())
         target = path.resolve()
         target.parent.mkdir(parents=True, exist_ok=True)
-        temporary = target.with_name(f".corpgrid-{uuid.uuid4().hex}")
+        # Otherwise this process would go on writing to a removed file.
+        descriptor = descriptors_of([str(target)], only_writing=True).get(str(target))
+        if descriptor is not None and mode == CONTINUED:
+            # As a forked worker does, which shares the position.
+            with open(descriptor, "wb", closefd=False) as file:
+                file.write(data)
+            return
+        temporary = target.with_name(f".corpgrid-{uuid.uuid4().hex}") if descriptor is None else target
         try:
+            temporary.touch(0o600 if mode else 0o666)
             temporary.write_bytes(data)
-            if target.exists():
+            if mode:
+                temporary.chmod(mode & 0o777)
+            elif target.exists():
                 shutil.copymode(target, temporary)
-            if is_program:
-                temporary.chmod((mode := temporary.stat().st_mode) | (mode & 0o444) >> 2)
+            if modified:
+                os.utime(temporary, ns=(modified, modified))
             replace(temporary, target)
         finally:
-            temporary.unlink(missing_ok=True)
+            if temporary != target:
+                temporary.unlink(missing_ok=True)
         self.written[path] = time.time()
         if is_returned:
-            self.returned.add(path, digest)
+            self.returned.add(path, hashlib.sha256(data).digest())
+
+    def _write_link(self, name: str, target: bytes) -> None:
+        path = self._cwd / self._stored(name)
+        is_returned = not os.path.lexists(path) or self.returned.has(path)
+        path.parent.mkdir(parents=True, exist_ok=True)
+        (temporary := path.with_name(f".corpgrid-{uuid.uuid4().hex}")).symlink_to(os.fsdecode(target))
+        try:
+            replace(temporary, path)
+        finally:
+            temporary.unlink(missing_ok=True)
+        if is_returned:
+            self.returned.add(path, link_digest(target))
+
+
+def _has_details(path: Path, mode: int, modified: int) -> bool:
+    status = path.stat()
+    return mode in (0, status.st_mode) and (not modified or abs(modified - status.st_mtime_ns) < 2000)
+
+
+def _replaces(name: str) -> tuple[str, str]:
+    return "would replace a file of yours", f"Remove that file, or name it exactly: outputs=[{json.dumps(name)}]."
 
 
 def _error(message: str, fix: str | None, files: dict[str, bytes]) -> OutputError:

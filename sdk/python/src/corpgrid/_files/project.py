@@ -14,9 +14,13 @@ Version = tuple[int, int, int]
 Versions = dict[str, Version]
 """By absolute path."""
 
-_TOOLS = re.compile(r"\.(git.*|hg|svn|snakemake.*|corpgrid-.*|DS_Store|pixi|idea|vscode|\w+_cache)|__pycache__")
+_TOOLS = re.compile(r"\.(git.*|hg|svn|snakemake.*|corpgrid-.*|DS_Store|pixi|idea|vscode|ipynb_checkpoints|_.*|\w+_cache)|__pycache__")
 _MIN_FILE_BYTES = 2**10
 """What a smaller file counts for, so that a size also limits the number of files."""
+
+
+def is_of_tool(name: str) -> bool:
+    return bool(_TOOLS.fullmatch(name))
 
 
 class Listing:
@@ -36,7 +40,7 @@ class Listing:
         self.folders[folder] = os.stat(folder).st_mtime_ns
         for entry in list(os.scandir(folder)):
             with contextlib.suppress(FileNotFoundError):  # The workflow removes temporary files at any time.
-                if _TOOLS.fullmatch(entry.name) or (entry.is_dir() and os.path.exists(f"{entry.path}/pyvenv.cfg")):
+                if is_of_tool(entry.name) or (entry.is_dir() and os.path.exists(f"{entry.path}/pyvenv.cfg")):
                     continue
                 is_allowed = entry.name[0] != "." and not is_secret_file(entry.name) and os.access(entry, os.R_OK)
                 if is_allowed and entry.is_dir(follow_symlinks=False):

@@ -14,13 +14,12 @@ from typing import Any, Literal, NamedTuple
 from .._file_patterns import shared_pattern
 from .local_disk import LocalDisk
 
-MIRROR = ".corpgrid-files"
-"""Holds the files unless they and the user's modules are all below the client's working directory, which is then the worker's."""
+MIRROR = "corpgrid-files"
+"""Holds the client's folders under their own names, apart from the worker's files."""
 _GIT = re.compile(r"(^|/)\.git(/|$)")
 _PROGRAM_OR_SETTING = re.compile(r"/(usr/(local/)?)?s?bin/[^/]+$|/etc/")
 _SYSTEM = re.compile(r"/(usr|s?bin|lib\w*|etc|var|proc|sys|dev|run)/|/[^/]*$")
 _LOADER_CACHE = Path("/etc/ld.so.cache")
-_NOTICEABLE_SECONDS = 0.25
 
 
 class Origin(NamedTuple):
@@ -106,6 +105,8 @@ class MissFinder:
         """Of a large folder the record has only the `count` of its entries."""
         start = "" if subject == "." else f"{subject}/"
         for folder, *_ in [] if subject.startswith(("/", "~")) else self._existing(subject):
+            if subject == "." and self._origin.project.is_relative_to(folder):  # The worker's own folder has only modules.
+                continue
             entries = {each for each in folder.iterdir() if not each.name.startswith(".") and each.name != "__pycache__"}
             had = {each for each in entries if start + each.name in present or each in self._origin.sent}
             stems = {each.name.partition(".")[0] for each in had if each.suffix != ".py"}
@@ -153,10 +154,3 @@ def notes_on(record: Mapping[str, Any], has_failed: bool) -> Iterator[str]:
         yield "a worker used too many paths to check them all, so it may have missed a file without a warning"
     if "hidden" in subjects("incomplete", True):
         yield "a process of a worker could not be watched, so the files that it missed are not named"
-
-
-def delay_of(record: Mapping[str, Any]) -> str | None:
-    """None unless watching has slowed the job by over a tenth."""
-    spent = record["watchSeconds"]
-    is_slowed = spent >= _NOTICEABLE_SECONDS and spent > (record["seconds"] - spent) / 10
-    return f"watching for missing files took {spent:.1f} s of the workers' {record['seconds']:.1f} s" if is_slowed else None

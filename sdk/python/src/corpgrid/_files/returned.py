@@ -17,6 +17,15 @@ def _key_of(path: Path) -> bytes:
     return hashlib.sha256(os.fsencode(path)).digest()[:16]
 
 
+def _digest_of(path: Path) -> bytes:
+    return link_digest(os.fsencode(os.readlink(path))) if path.is_symlink() else digest_of(path)
+
+
+def link_digest(target: bytes) -> bytes:
+    """No file has it, so a link gives no right to replace its target."""
+    return hashlib.sha512(target).digest()
+
+
 class ReturnedFiles:
     def __init__(self, project: Path) -> None:
         self._name = f"python-outputs/{_key_of(project).hex()}"
@@ -30,7 +39,7 @@ class ReturnedFiles:
 
     def has(self, path: Path) -> bool:
         with contextlib.suppress(OSError):
-            return (known := self._digests.get(_key_of(path))) is not None and digest_of(path).startswith(known)
+            return (known := self._digests.get(_key_of(path))) is not None and _digest_of(path).startswith(known)
         return False
 
     def add(self, path: Path, digest: bytes) -> None:

@@ -1,6 +1,7 @@
 """Finds what the program has changed since it imported its modules, as the `Settings` that travel with its calls."""
 
 import functools
+import gc
 import itertools
 import logging
 import operator
@@ -10,7 +11,7 @@ import sys
 import threading
 import types
 import warnings
-from collections.abc import Collection, Iterable, Iterator, Mapping
+from collections.abc import Collection, Iterable, Mapping
 from pathlib import Path
 from typing import Any
 
@@ -20,7 +21,7 @@ from .._errors import NotReproducibleError, UnpicklableError
 from .._pickling import pickle_whole
 from .._worker.libraries import LIBRARIES, read_libraries
 from .._worker.messages import Change, Settings, State, portable_filter
-from .._worker.module_values import FrozenDict, Key, is_dispatcher, is_user_class, namespace_of
+from .._worker.module_values import ATOMS, Key, can_be_refilled, is_data, is_dispatcher, is_user_class, namespace_of
 from .._worker.withheld import SECRET_FIX, Withheld
 from . import process
 from .earlier import autoreloader, catch_up
@@ -30,14 +31,14 @@ from .secrets import holds_secret, is_secret_file
 from .top import Top
 
 _MAX_VALUE_BYTES = 16 * 2**20
-_WATCHED_ITEMS = 256
-_WATCHED_BYTES = 2**20
-"""Larger containers and arrays are compared at each call up to this total. A change in the others is found only by `settings`."""
+_WATCHED_ITEMS = 1000
+"""A value with more parts is compared by its fingerprint, which then takes less memory and time."""
+_BORDER = [object()]
 _level_of = operator.attrgetter("level")
 
 
 class Changes:
-    """`seems_unchanged` is quick enough for every call, and `settings` examines everything."""
+    """`is_unchanged` is for every call. It compares identities where that suffices, and tells whether `settings` is needed."""
 
     def __init__(self, given: Collection[str], top: Top | None = None) -> None:
         """`given` are the environment variables of the job."""
@@ -49,7 +50,6 @@ class Changes:
         self._sent: dict[str, bytes] = {}
         self._known: set[str] = set()
         self._pickles: dict[tuple[str, Key], tuple[Fingerprint, bytes | None]] = {}
-        self._examined: dict[tuple[str, Key], tuple[Fingerprint, list[object]]] = {}
         self._hashed: list[tuple[object, Fingerprint]] = []
         self._thread = threading.current_thread()
         self._libraries = read_libraries()
@@ -63,15 +63,12 @@ class Changes:
         self._sent = {name: record.source if record else files[modules[name]].read_bytes() for name, record in loaded.items()}
         self._known = set(records)
 
-    def seems_unchanged(self) -> bool:
-        is_same = _are_identical(list(itertools.chain.from_iterable(self._views)), self._items) and self._marks() == self._last_marks
+    def is_unchanged(self) -> bool:
+        is_same = _are_identical(self._held(), self._items) and self._marks() == self._last_marks
         return is_same and all(before.matches(Fingerprint(value)) for value, before in self._hashed)
 
-    def settings(self, is_thorough: bool = True) -> tuple[Settings, bool]:
-        """Also returns whether the program has loaded other code than the workers have.
-
-        Unless `is_thorough`, it reads only the variables in which `seems_unchanged` can see a change.
-        """
+    def settings(self) -> tuple[Settings, bool]:
+        """Also returns whether the program has loaded other code than the workers have."""
         # The workers get a module that was imported later as soon as a call needs it.
         names = {*self._sent, *(name for name in records.keys() - self._known if not is_secret_file(name.replace(".", "/")))}
         own = [record for name in sorted(names - cloudpickle.list_registry_pickle_by_value()) if (record := record_of(name))]
@@ -80,9 +77,9 @@ class Changes:
             message = f"The file of {lost} has been edited since its import, so workers cannot get the code that is loaded."
             raise NotReproducibleError("NOT_SENT", message, fix="Reload the module, or import corpgrid before it.")
         # First, because the program's thread may change a variable while another one examines it.
-        self._watch(own)
+        opaque = self._watch(own)
         self._hashed = []
-        changes = [change for record in self._watched for change in self._changes_of(record, is_thorough)]
+        changes = [change for record in self._watched for change in self._changes_of(record, opaque)]
         # A module that copied a variable before it was changed must do so on the workers too.
         first = [each.name for each in own if any(key[-1] in each.words and (module, key) not in each.saw for module, key, *_ in changes)]
         state = State(changes, self._changed_libraries(), self._changed_variables(), self._arguments)
@@ -117,7 +114,7 @@ class Changes:
             return {key: each for key, each in variables.items() if len(key) > 1 and self._top.ids.get(key[0]) == id(variables[key[:1]])}
         return variables
 
-    def _changes_of(self, record: Imported, is_thorough: bool) -> Iterable[Change]:
+    def _changes_of(self, record: Imported, opaque: set[int]) -> Iterable[Change]:
         variables, namespace = self._variables_of(record), namespace_of(record.module)
 
         def has_owner(key: Key) -> bool:
@@ -126,7 +123,10 @@ class Changes:
             return key[:1] in record.baseline and record.baseline[key[:1]].id == id(namespace.get(key[0]))
 
         for key, value in variables.items():
-            now = self._fingerprint(record.name, key, value, is_thorough)
+            now = Fingerprint(value)
+            if id(value) in opaque:
+                opaque.remove(id(value))
+                self._hashed.append((value, now))
             if record.is_changed(key, now) and has_owner(key):
                 known = self._pickles.get((record.name, key))
                 if known is None or not known[0].matches(now):
@@ -135,29 +135,28 @@ class Changes:
                     yield Change(record.name, key, known[1], key in record.baseline and record.baseline[key].id == id(value))
         yield from (Change(record.name, key, None, False) for key in record.baseline if key not in variables and has_owner(key))
 
-    def _fingerprint(self, module: str, key: Key, value: object, is_thorough: bool) -> Fingerprint:
-        items = _items_of(value)
-        now, known = self._examined.get((module, key), (None, []))
-        if now is None or is_thorough or now.size <= _WATCHED_BYTES or not _are_identical(items, known):
-            now = Fingerprint(value)
-        self._examined[module, key] = now, items
-        is_hidden = now.has_arrays or (isinstance(value, dict | list | set) and len(value) > _WATCHED_ITEMS)
-        if is_hidden and now.size + sum(each.size for _, each in self._hashed) <= _WATCHED_BYTES:
-            self._hashed.append((value, now))
-        return now
-
-    def _watch(self, own: list[Imported]) -> None:
-        """Keeps live views of the namespaces and of their small containers, whose items are then compared by identity."""
+    def _watch(self, own: list[Imported]) -> set[int]:
+        """Notes what the namespaces and their containers hold. Returns the ids of the values in which that does not show every change."""
         self._watched = [*own, *([self._top.script] if self._top else [])]
         self._names = [record.name for record in own]
         self._loggers = process.loggers()
-        self._views: list[Iterable[object]] = [namespace_of(record.module).values() for record in own]
         script = namespace_of(self._top and self._top.script.module)
         definitions = [each for each in list(script.values()) if issubclass(type(each), type | types.FunctionType)]
-        self._views += _views_of([*definitions, *(value for record in self._watched for value in self._variables_of(record).values())])
-        self._items = list(itertools.chain.from_iterable(self._views))
+        values = [value for record in self._watched for value in self._variables_of(record).values()]
+        holders = {id(value): _holders_in(value) for value in values}
+        self._holders: list[Any] = [namespace_of(record.module) for record in own]
+        self._holders += [each for found in (*holders.values(), *map(_holders_of_parts, definitions + values)) for each in found or ()]
+        self._dicts = [each for each in self._holders if type(each) is dict]
+        # Otherwise an item could move from the end of one container to the start of the next.
+        self._holders = [each for holder in self._holders for each in (holder, _BORDER)]
+        self._items = self._held()
         self._last_marks = self._marks()
         self._arguments = process.arguments()
+        return {key for key, found in holders.items() if found is None}
+
+    def _held(self) -> list[object]:
+        """The garbage collector leaves out keys that are strings."""
+        return [*gc.get_referents(*self._holders), *itertools.chain.from_iterable(self._dicts)]
 
     def _marks(self) -> tuple[object, ...]:
         reloader, manager = autoreloader(), logging.root.manager
@@ -179,28 +178,37 @@ def _are_identical(some: list[object], others: list[object]) -> bool:
     return len(some) == len(others) and all(map(operator.is_, some, others))
 
 
-def _items_of(value: object) -> list[object]:
-    return [value, *itertools.chain.from_iterable(_views_of([value]))]
+def _holders_in(value: object) -> list[object] | None:
+    """The containers and plain objects in a value. None if it is large, or has a part that changes in other ways, such as an array."""
+    found: dict[int, object] = {}
+    for each in (parts := [value]):
+        kind = type(each)
+        if kind in ATOMS or id(each) in found:
+            continue
+        if kind in (dict, list, set, tuple, frozenset):
+            if len(parts) + len(each) > _WATCHED_ITEMS:  # type: ignore[arg-type]
+                return None
+            parts += [*each, *each.values()] if type(each) is dict else each  # type: ignore[arg-type]
+            found[id(each)] = each
+        elif (kind is types.SimpleNamespace or is_user_class(kind)) and can_be_refilled(each):
+            parts.append(namespace_of(each))
+            found[id(each)] = each
+        elif kind in (types.MethodType, types.BuiltinFunctionType):
+            parts.append(each.__self__)  # type: ignore[attr-defined]
+        elif kind is bytearray or is_data(each):
+            return None
+    return [*found.values()]
 
 
-def _views_of(level: list[object]) -> Iterator[Collection[object]]:
-    for _ in range(3):
-        views = [view for view in map(_view_of, {id(value): value for value in level}.values()) if view is not None]
-        yield from views
-        level = list(itertools.chain.from_iterable(views))
-
-
-def _view_of(value: Any) -> Collection[object] | None:
-    kind = type(value)
-    if issubclass(kind, type):
-        return vars(value).values() if is_user_class(value) else None
+def _holders_of_parts(value: Any) -> list[object]:
+    """Of a class or a function. Its parts are variables themselves."""
+    if issubclass(type(value), type):
+        members = vars(value) if is_user_class(value) else {}
+        registries = [each.dispatcher.registry for each in list(members.values()) if type(each) is functools.singledispatchmethod]
+        return gc.get_referents(members, *registries) if members else []
     if is_dispatcher(value):
-        return value.registry.values()  # type: ignore[no-any-return]
-    if kind in (types.SimpleNamespace, types.FunctionType) or kind.__name__ == "Namespace" or is_user_class(kind):
-        value = namespace_of(value)
-    view = dict.values(value) if issubclass(type(value), dict) else value if kind in (list, set) else None
-    view = value.values() if kind is FrozenDict else view
-    return view if view is not None and len(view) <= _WATCHED_ITEMS else None
+        return gc.get_referents(value.registry)
+    return [value, vars(value), value.__kwdefaults__, *(value.__closure__ or ())] if type(value) is types.FunctionType else []
 
 
 class _Refusal:

@@ -20,21 +20,21 @@ class Fingerprint:
     def __init__(self, value: object, is_deep: bool = False) -> None:
         """`is_deep`: the objects of all libraries count by their content, as far as they can be pickled."""
         self.id = id(value)
-        self.size = 0
-        self.has_arrays = False
+        self.is_data = True
+        """It holds no generator of random numbers, and no object that counts by its address other than classes, functions and modules."""
         self._hash = hashlib.sha256()
         self._identified: list[Callable[[], object]] = []
         """The objects that count by their address, which another object can get once they are freed."""
         try:
             _Pickler(self, is_deep).dump(value)
         except Exception:
+            self.is_data = False
             self._hash = hashlib.sha256(b"%d" % self.identify(value))
         self.digest = self._hash.digest()
         del self._hash
 
     def write(self, data: Any) -> None:
         data = data if type(data) is bytes else pickle.PickleBuffer(data).raw()
-        self.size += len(data)
         # A checksum of a large array takes a fraction of the time.
         self._hash.update(data if len(data) < 2**20 else b"%d %d" % (len(data), zlib.crc32(data)))
 
@@ -56,12 +56,14 @@ class _Pickler(pickle.Pickler):
         self._is_deep = is_deep
 
     def reducer_override(self, value: Any) -> Any:
+        is_named = issubclass(type(value), type | types.FunctionType | types.BuiltinFunctionType | types.ModuleType)
+        self._fingerprint.is_data &= is_named or (is_data(value) and "random" not in type(value).__module__ and not is_memmap(value))
         if (mapping := large_mapping_of(value)) is not None:
+            self._fingerprint.is_data = False
             return int, (self._fingerprint.identify(mapping), value.shape, os.stat(mapping.filename).st_mtime_ns)
         if is_memmap(value):
             return int, (value.__array__(),)
         if value is int or is_data(value):
-            self._fingerprint.has_arrays |= type(value).__module__.startswith(("numpy", "pandas", "random", "array"))
             return NotImplemented
         if type(value) in (types.MethodType, types.BuiltinFunctionType):
             return int, (value.__qualname__, value.__self__)  # Each access to a method creates a new object.

@@ -11,14 +11,17 @@ from collections.abc import Collection
 from pathlib import Path
 
 from .._file_patterns import shared_pattern
-from .._worker.messages import LoggerSetting
+from .._worker.messages import LoggerSetting, filter_names
 from .secrets import is_secret_variable
 
 _OF_THIS_PYTHON = re.compile(
-    r"PATH|HOME|SHELL|(PYTHON|PYTEST|PYDEVD|PYCHARM|PYENV|_?CONDA|VIRTUAL_ENV|UV_|PIP_|(DY)?LD_|XDG_|LC_|LANG|KMP_)\w*|MPLBACKEND|TZDIR"
-    r"|COLUMNS|LINES|\w*SSL_CERT_(FILE|DIR)|\w+_CA_(BUNDLE|CERTS)"
+    r"PATH|HOME|SHELL|(PYTEST|PYDEVD|PYCHARM|PYENV|_?CONDA|VIRTUAL_ENV|UV_|PIP_|DYLD_|XDG_|KMP_)\w*|MPLBACKEND|TZDIR|\w*SSL_CERT_(FILE|DIR)"
+    r"|PYTHON([A-Z0-9]+|_(GIL|JIT|CPU_COUNT|FROZEN_MODULES|COLORS|HISTORY))|LD_(LIBRARY_PATH|PRELOAD|AUDIT|DEBUG|RUN_PATH)|\w+_CA_(BUNDLE|CERTS)"
+    r"|LANG|LANGUAGE|LC_(ALL|ADDRESS|COLLATE|CTYPE|IDENTIFICATION|MEASUREMENT|MESSAGES|MONETARY|NAME|NUMERIC|PAPER|TELEPHONE|TIME)"
 )
 """A worker has its own Python, home and locale."""
+_INHERITED = dict(os.environ)
+"""A variable that the program sets does not describe this machine, whatever its name is."""
 
 
 def loggers() -> list[logging.Logger]:
@@ -34,9 +37,8 @@ def logger_settings() -> list[LoggerSetting]:
         if handlers or logger.level != (logging.WARNING if is_root else logging.NOTSET) or not logger.propagate or logger.disabled:
             level = min((each.level for each in handlers), default=None)
             is_stdout = any(getattr(each, "stream", None) is sys.stdout for each in handlers)
-            settings.append(
-                LoggerSetting("" if is_root else logger.name, logger.level, logger.propagate, logger.disabled, level, is_stdout)
-            )
+            name, filters = "" if is_root else logger.name, [*map(filter_names, logger.handlers)]
+            settings.append(LoggerSetting(name, logger.level, logger.propagate, logger.disabled, level, is_stdout, filters))
     return settings
 
 
@@ -46,10 +48,14 @@ def variables(given: Collection[str]) -> dict[str, str | bool]:
 
     def is_sent(name: str, value: str) -> bool:
         is_of_machine = shared_pattern("machineVariable").search(name) or shared_pattern("machineAssignment").search(f"{name}={value}")
-        return not (name in given or is_of_machine or _OF_THIS_PYTHON.fullmatch(name) or value.startswith(prefix))
+        is_inherited = _INHERITED.get(name) == value and (is_of_machine or re.fullmatch(r"COLUMNS|LINES|\w+_THREADS", name))
+        return not (name in given or is_inherited or _OF_THIS_PYTHON.fullmatch(name) or value.startswith(prefix))
 
     found = {**os.environ, "TZ": _time_zone()}
-    return {name: is_secret_variable(name, value) or value for name, value in sorted(found.items()) if is_sent(name, value)}
+    sent = {name: is_secret_variable(name, value) or value for name, value in sorted(found.items()) if is_sent(name, value)}
+    before, inherited, after = found.get("PATH", "").partition(_INHERITED.get("PATH") or "\0")
+    # The folders that the program has added, with NUL for the worker's own.
+    return sent | ({"PATH": f"{before}\0{after}"} if inherited and before + after and os.name == "posix" else {})
 
 
 def _time_zone() -> str:
@@ -71,5 +77,6 @@ def arguments() -> list[str | None]:
     for option, word in itertools.pairwise(words):
         name, _, value = word.partition("=") if re.match(r"[\w.-]+=", word) else (option if option[:1] == "-" else "", "", word)
         is_value = word[:2] != "--" or "=" in word
-        found.append(None if is_value and is_secret_variable(name.lstrip("-").replace("-", "_"), value) else word)
+        is_file = bool(re.fullmatch(r"[\w/.-]+\.[a-z][a-z\d]{1,3}", value))
+        found.append(None if is_value and is_secret_variable(name.lstrip("-").replace("-", "_"), value, is_file) else word)
     return found

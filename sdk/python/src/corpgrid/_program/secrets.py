@@ -25,10 +25,12 @@ def has_secret_content(file: Path) -> bool:
     return bool(shared_pattern("settingsFile").search(file.name) and shared_pattern("secretSetting").search(settings))
 
 
-def is_secret_variable(name: str, value: str) -> bool:
+def is_secret_variable(name: str, value: str, may_look_random: bool = False) -> bool:
     """As `isSecretVariable` of the command line."""
     is_announced = len(value) >= 8 and shared_pattern("secretWord").search(name)
-    return bool(value) and bool(is_announced or _is_secret(name, value) or _is_secret_value(value) or _looks_generated(value))
+    return bool(value) and bool(
+        is_announced or _is_secret(name, value) or _is_secret_value(value) or (not may_look_random and _looks_generated(value))
+    )
 
 
 def _looks_generated(value: str) -> bool:

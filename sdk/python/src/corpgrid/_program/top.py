@@ -4,11 +4,14 @@ import ast
 import contextlib
 import copy
 import importlib.util
+import os
+import re
 import sys
 import threading
 import types
 import warnings
 from collections.abc import Callable, Iterator
+from pathlib import Path
 from typing import Any
 
 from .._worker.language import is_lazy
@@ -22,12 +25,15 @@ _top: "Top | None" = None
 _take_late: Callable[[], None] | None = None
 """For a guard that could not be observed."""
 _is_excluded = False
+_DEVICE = re.compile(r"(cpu|cuda|gpu|mps|xpu)(:\d+)?")
 
 
 class Top:
-    def __init__(self, script: Imported, source: TopSource, code: types.CodeType, later: set[str] | None) -> None:
+    def __init__(self, script: Imported, source: TopSource, code: types.CodeType, later: set[str] | None, folder: Path) -> None:
         """`later` are the names that the script assigns below the guard, if the program has passed it before it imported the client."""
         self.source = source
+        self.folder = folder
+        """In which the script has started."""
         self.script = script.take_baseline()
         self.libraries = read_libraries() if later is None else {}
         self._is_exact = later is None
@@ -49,6 +55,19 @@ class Top:
         data = {name for name, value in values.items() if not issubclass(type(value), types.ModuleType | types.FunctionType | type)}
         self.indirect = sorted(data & _named_by_callbacks(source))
         """The variables that code may read although no call names it, because a library or an object has that code."""
+        self.sendable: dict[str, bool] = {}
+        """For `is_data`, what the pickles have shown."""
+
+    def is_data(self, name: str, value: object) -> bool:
+        """Whether workers take the client's value of an unchanged global, because their run of the top may give another, as a clock does.
+
+        They keep their own devices, generators and libraries' objects, and what they import from the user's modules.
+        """
+        known = self.script.baseline.get((name,))
+        if not (known and known.is_data) or name.startswith("__") or callable(value) or isinstance(value, types.ModuleType):
+            return False
+        is_imported = any(vars(record.module).get(name, self) is value for record in self._modules)
+        return self.sendable.get(name, True) and not (is_imported or (type(value) is str and _DEVICE.fullmatch(value)))
 
     def at_guard(self, record: Imported) -> Imported:
         """The record of a module, with the changes that the top has made."""
@@ -95,6 +114,23 @@ def _named_by_callbacks(source: TopSource) -> set[str]:
 def _is_guard(statement: ast.stmt) -> bool:
     tests = [] if isinstance(statement, ast.FunctionDef | ast.AsyncFunctionDef | ast.ClassDef) else ast.walk(statement)
     return any(isinstance(node, ast.Compare) and "__name__" in ast.unparse(node) and "'__main__'" in ast.unparse(node) for node in tests)
+
+
+def _text_of_top(text: str, rest: list[ast.stmt]) -> str:
+    """`rest` starts with the first guard. Both pools run the code between guards, unless it needs what one of them has assigned."""
+    lines, guarded, end = text.split("\n"), set[str](), rest[0].lineno - 1
+    flags = {name for each in rest if isinstance(each, ast.Assign) and _is_guard(each) for name in _assigned_by(each)}
+    guards = [each for each in rest if _is_guard(each) or (isinstance(each, ast.If) and ast.unparse(each.test) in flags)]
+    for statement in rest[: rest.index(guards[-1])]:
+        first, last = statement.lineno - 1, statement.end_lineno or 0
+        if statement in guards:
+            guarded.update(_assigned_by(statement))
+            lines[first:last] = [""] * (last - first)
+        elif guarded.isdisjoint(node.id for node in ast.walk(statement) if isinstance(node, ast.Name)):
+            end = last
+        else:
+            break
+    return "".join(f"{each}\n" for each in lines[:end])
 
 
 def _when_reached(frame: types.FrameType, line: int, action: Callable[[], None]) -> bool:
@@ -151,13 +187,16 @@ def watch() -> None:
         if (guard := next(filter(_is_guard, body), None)) is None or guard.col_offset:
             return
         line = guard.lineno
-        source = TopSource("".join(f"{each}\n" for each in text.split("\n")[: line - 1]), code.co_filename, frame.f_globals["__package__"])
+        source = TopSource(_text_of_top(text, body[body.index(guard) :]), code.co_filename, frame.f_globals["__package__"])
+        # Python has made the script's path absolute, so it still has the first working directory.
+        first = code.co_filename.removesuffix(os.sep + sys.argv[0])
+        folder = Path(first if first != code.co_filename and "chdir" in text and os.path.isdir(first) else os.getcwd())
         later = {name for statement in body[body.index(guard) :] for name in _assigned_by(statement)}
 
         def take(assigned: set[str] | None) -> None:
             global _top
             with contextlib.suppress(Exception):  # It runs inside the program, which must not fail because of it.
-                _top = Top(script, source, code, assigned)
+                _top = Top(script, source, code, assigned, folder)
 
         def take_late() -> None:
             if (running := _frame_of(main)) is None or running.f_lineno >= line:

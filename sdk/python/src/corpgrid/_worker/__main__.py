@@ -42,16 +42,19 @@ def main(result_limit: str, results: str) -> None:
             if sys.platform == "win32":
                 mark(RESTART_ITEM)
             processes.restart(shard)
-        send(b'{"type":"result"}', *shard.output())
+        send(b'{"type":"result","traced":true}' if shard.has_printed or shard.has_report else b'{"type":"result"}', *shard.output())
 
     pickled, initializer = (Path(name).read_bytes() if Path(name).exists() else None for name in (SETUP_FILE, INITIALIZER_FILE))
     setup = pickle.loads(pickled) if pickled else Setup()
     if Path(TIMES_FILE).exists():
         set_times(pickle.loads(Path(TIMES_FILE).read_bytes()))
-    processes = Processes()
+    processes, top = Processes(), os.getcwd()
     folder = WorkFolder(setup.layout)
     script.install(setup.top, folder.script)
     unfinished = processes.fork(output)
+    # The sandbox recognizes the listing of an import only if this process has made the folder's finder.
+    for name in (top, os.getcwd()):
+        sys.path_importer_cache.pop(name, None)
     os.environ["STUB_WORKER_PID"] = str(os.getpid())
     faulthandler.enable()
     runner = Runner(int(result_limit), results == "pickle", folder, output, setup, initializer, int(os.environ.get(CALLS_VARIABLE, 0)))

@@ -3,6 +3,7 @@
 import contextlib
 import os
 import sys
+import threading
 import time
 import traceback
 import types
@@ -11,21 +12,26 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
 
-from .._errors import GridError
+from .._errors import GridError, NotReproducibleError
 from . import kept, script, script_state
 from .encode import OversizeError, encode, named_classes
 from .files import WorkFolder
 from .hints import add_hint
 from .messages import BATCH_BYTES, RECORD, STUB_MARK, Control, Inputs, Outcome, Pickled, Settings, Setup, State
+from .objects import is_own_module
 from .output import Output
 from .paths import check_result, has_worker_path, result_to_worker, to_client, to_worker
+from .restart import become_child
+from .scan import exists_unrecorded
 from .scientific import UnsupportedError
 from .settings import AppliedSettings, set_environment
 from .system import count_waits, deadline
 from .unpickling import awaited, file_path, keep_bytes_of, load, load_bytes, load_script
+from .withheld import forget_refusals, raise_if_caught
 
 BATCH_SECONDS = 0.5
 """A batch that takes longer was sized by faster calls. The worker then returns the rest, so that other workers can share it."""
+_THREAD_SECONDS = 10
 _ERROR_BYTES = 2**20
 _TRACEBACK_CHARACTERS = 50_000
 _STUB_MARK = os.path.abspath(f"{__file__}/../../../{STUB_MARK}")
@@ -43,6 +49,7 @@ class Shard:
     is_whole: bool
     finished: int = 0
     has_printed: bool = False
+    has_report: bool = False
     records: bytearray = field(default_factory=bytearray)
     kept_files: dict[str, list[bytes | bytearray]] = field(default_factory=dict)
     kept_bytes: int = 0
@@ -84,12 +91,15 @@ class Runner:
         if self._setup.top:
             try:
                 with self._output.discarded():
+                    os.chdir(self._setup.layout.start)
                     script.start()
+                    raise_if_caught()
             except BaseException as error:
                 self._failed_start = Outcome.TOP_RAISED, self._describe(error)
                 return
             finally:
                 self._folder.discard_writes()
+        become_child()
         self._settings.start(settings)
         with self._settings.loading():
             load_globals()
@@ -99,6 +109,7 @@ class Runner:
                     initializer, arguments = load_bytes(self._initializer)
                 self._folder.discard_imports_writes()
                 awaited(initializer(*arguments))
+                raise_if_caught()
                 self._folder.keep_files()
             except BaseException as error:
                 self._failed_start = Outcome.INITIALIZER_RAISED, self._describe(error)
@@ -120,7 +131,7 @@ class Runner:
             has_waited = waits != count_waits()
             self._calls += 1
             script_state.is_new = False
-            if os.access(_STUB_MARK, os.F_OK):
+            if exists_unrecorded(_STUB_MARK):
                 outcome, payload = self._failed_start = Outcome.NEEDS_PACKAGES, b""
             now = time.perf_counter()
             size = len(shard.records) + shard.kept_bytes + len(payload)
@@ -149,12 +160,13 @@ class Runner:
                 self._scan_seconds = time.perf_counter() - start
         except OversizeError:
             outcome, payload = Outcome.TOO_LARGE, b""
-        except OSError as error:
+        except (OSError, GridError) as error:
             outcome, payload = Outcome.RAISED, self._describe(error)
         shard.add(outcome, seconds, payload)
         if outputs and outputs[0]:
             shard.add(Outcome.FILES, 0, encode(outputs, sys.maxsize))
         if any(report := (searches, *self._folder.take_changes())) or has_waited:
+            shard.has_report = True
             shard.add(Outcome.REPORT, 0, encode(report, sys.maxsize))
         if printed:
             shard.add(Outcome.PRINTED, 0, encode(printed, sys.maxsize))
@@ -187,7 +199,12 @@ class Runner:
                     self._folder.discard_imports_writes()
                 try:
                     with deadline(time_limit) if time_limit else contextlib.nullcontext():
+                        threads = threading.enumerate()
+                        forget_refusals()
                         value = awaited(target(*args, **kwargs))
+                        raise_if_caught()
+                        if threading.active_count() > 1:
+                            _join_new_threads(threads)
                     break
                 except Exception as error:
                     if (retries := retries - 1) < 0:
@@ -263,6 +280,11 @@ class Runner:
     def _describe(self, error: BaseException) -> bytearray:
         with contextlib.suppress(Exception):  # An exception's class may override anything.
             add_hint(error)
+            if (args := to_client(error.args)) is not error.args:
+                error.args = args
+            for name in ("filename", "filename2") if isinstance(error, OSError) else ():
+                if (path := to_client(getattr(error, name))) is not None:
+                    setattr(error, name, path)
         # The first frame is that of this class.
         text = "".join(traceback.format_exception(type(error), error, error.__traceback__ and error.__traceback__.tb_next))
         if sys.version_info < (3, 11):  # Its tracebacks leave out notes.
@@ -276,6 +298,18 @@ class Runner:
             return encode((error, text, None), limit)
         except Exception:
             return encode((RuntimeError(f"the call raised a {type(error).__name__} that cannot be sent"), text, None), limit)
+
+
+def _join_new_threads(earlier: list[threading.Thread]) -> None:
+    """A pool waits for the program's threads at its end. Here only a result can carry what they write."""
+    for thread in set(threading.enumerate()).difference(earlier):
+        code = getattr(thread, "_target", None) or getattr(thread, "function", type(thread))
+        module = getattr(code, "__module__", None) or "builtins"
+        if not thread.daemon and (module not in sys.modules or is_own_module(module)):
+            thread.join(_THREAD_SECONDS)
+            if thread.is_alive():
+                message = f"The thread {thread.name} still runs {_THREAD_SECONDS} s after its call, so its work would be lost."
+                raise NotReproducibleError("NOT_SENT", message, fix="Join it in the call, or start it with daemon=True.")
 
 
 def _has_no_state(function: types.FunctionType) -> bool:

@@ -28,7 +28,7 @@ if __name__ == "__main__":
     # A workflow that lists a folder must see the same names as on the client. Reading a file that was not sent fails.
     for name in order["absent"]:
         os.symlink(os.path.abspath("not-a-declared-input"), name)
-    set_times([*order["times"].items(), *order["folders"].items()])
+    set_times((path, time, 0) for path, time in [*order["times"].items(), *order["folders"].items()])
     before, declared = _times(), set(map(Path, order["products"]))
     code = subprocess.call(["/bin/sh", "-c", order["command"], "sh", os.getcwd()], cwd=folder, env={**os.environ, **order["env"]})
     if left := sorted(file for file, time in _times().items() if before.get(file) != time and declared.isdisjoint([file, *file.parents])):

@@ -5,28 +5,39 @@ The record of the sandbox lacks the patterns of searches, does not say which cal
 
 import contextlib
 import functools
+import gc
 import glob
 import hashlib
+import io
 import os
 import pathlib
+import shutil
 import stat
 import sys
 import tempfile
-from collections.abc import Callable, Iterator
+import time
+import types
+import weakref
+from collections.abc import Callable, Iterator, Sequence
 from typing import Any
 
+from .._errors import OutputError
 from . import paths
 from .encode import OversizeError
-from .messages import Layout
+from .messages import CONTINUED, Layout
 from .patterns import found_by, is_cache, literal_start, matches
-from .scan import scan, unrecorded
-from .system import remove_unless_open
+from .scan import FOLDER, Version, scan, unrecorded
+from .system import descriptors_of, remove_unless_open
 from .withheld import is_own_caller
 
 _MAX_STRAYS = 20
 _WRITES = os.O_WRONLY | os.O_RDWR
 _NEW_PATHS = {"os.mkdir": 0, "os.rename": 1, "os.link": 1, "os.symlink": 1}
 """Audit events, each with the place of the path that it creates among its arguments."""
+_CHANGES = ("os.remove", "os.rmdir", "os.chmod", "os.rename")
+"""Those whose first argument must exist."""
+_STANDARD = ("corpgrid", *sys.stdlib_module_names - {"importlib", "tempfile", "threading", "traceback", "linecache"})
+"""The modules that use a path because their caller has named it."""
 
 
 def digest_of(path: str | pathlib.Path) -> bytes:
@@ -43,7 +54,7 @@ def _own_home() -> str | None:
     if not home or home != os.environ.get("TMPDIR"):
         return None
     with contextlib.suppress(OSError):
-        os.environ["TMPDIR"] = tempfile.tempdir = tempfile.mkdtemp(prefix=".", dir=home)
+        os.environ["TMPDIR"] = tempfile.tempdir = paths.temporary = tempfile.mkdtemp(prefix=".", dir=home)
         return home
     return None
 
@@ -59,14 +70,53 @@ def _except_package_searches(listdir: Callable[..., Any]) -> Callable[..., Any]:
     return listing
 
 
+def _check_finalizers() -> None:
+    """Raises if one may have to complete an open file, such as an archive. For a plain file, a flush is enough."""
+    finalizers = getattr(sys.modules.get("multiprocessing.util"), "_finalizer_registry", {})
+    for callback in [each._callback for each in list(finalizers.values()) if each._key[0] is not None]:
+        owner = getattr(callback, "__self__", None)
+        is_plain = type(getattr(owner, "buffer", owner)) in (io.BufferedWriter, io.BufferedRandom, io.FileIO)
+        if not is_plain and not str(getattr(callback, "__module__", "")).startswith(("multiprocessing", "joblib")):
+            message = "A worker keeps a file open for a finalizer, but runs none, so that file would be incomplete."
+            raise OutputError("OUTPUT_REFUSED", message, fix="Open and close the file in each call.")
+
+
+def _must_be_new() -> bool:
+    """In the audit hook of `os.mkdir`: whether `makedirs` or `Path.mkdir` would refuse an existing folder. A parent may exist."""
+    frame = sys._getframe(2)
+    while frame.f_back and frame.f_code.co_name in ("makedirs", "mkdir"):
+        if frame.f_locals.get("exist_ok") or frame.f_back.f_code is frame.f_code:
+            return False
+        frame = frame.f_back
+    return True
+
+
+def _import_own_modules(modules: Sequence[str], folder: str) -> None:
+    """From their place among the client's files, beside which they may look for data."""
+    for name in modules:
+        os.makedirs(os.path.dirname(target := os.path.join(folder, name)), exist_ok=True)
+        shutil.copy2(name, target)
+    sys.path.insert(0, folder)
+    os.environ["PYTHONPATH"] = folder + os.pathsep + os.environ.get("PYTHONPATH", "")
+
+
 class WorkFolder:
     def __init__(self, layout: Layout) -> None:
         self._top = os.getcwd()
         self._cwd = os.path.normpath(os.path.join(self._top, layout.cwd))
         self.script = os.path.normpath(os.path.join(self._top, layout.script))
         self.patterns = layout.outputs
-        for folder in ("", os.path.dirname(self.script), *layout.folders):
-            os.makedirs(os.path.join(self._cwd, folder), exist_ok=True)
+        os.umask(layout.umask)
+        self._umask = layout.umask
+        self._started = time.time_ns() - 2 * 10**9
+        """The clock of file times is coarser."""
+        for folder in ("", layout.start, os.path.dirname(self.script), *layout.folders):
+            os.makedirs(os.path.normpath(os.path.join(self._cwd, folder)), exist_ok=True)
+        for name, target in layout.links:
+            with contextlib.suppress(OSError):  # A call that needs it then misses its files.
+                os.symlink(target, os.path.join(self._cwd, name), target_is_directory=True)
+        if layout.modules is not None:
+            _import_own_modules(layout.modules, self._cwd)
         paths.roots[:] = [(client, os.path.normpath(os.path.join(self._top, place))) for client, place in layout.roots]
         paths.translates = layout.translates
         self._home = _own_home()
@@ -75,11 +125,19 @@ class WorkFolder:
         self.written: set[str] = set()
         """The paths that Python code has opened for writing since the last scan."""
         self._searches: dict[str, None] = {}
+        self._checked: set[str] = set()
+        """The paths that the program has looked for without writing to them, and has not found."""
+        self._appended: set[str] = set()
+        self._exclusive: list[str] = []
+        """The folders that it has made with a call that fails if they exist."""
+        self._private: set[str] = set()
+        """The files that it has made under names of its own in places that no scan covers."""
+        self._writers: list[Any] = []
+        """The open files that may be outputs."""
         self._strays: list[str] = []
-        self._discarded: set[str] = set()
-        self._known: dict[str, tuple[int, int]] = {}
+        self._discarded: dict[str, bytes] = {}
+        self._known = self._scan_all()
         self.discard_writes()
-        self._discarded.clear()
         self._own = (
             sys.prefix,
             os.path.join(self._top, ".packages"),
@@ -90,12 +148,18 @@ class WorkFolder:
         sys.addaudithook(self._note_open)
         self._watch_searches()
         self._watch_checks()
+        sys.meta_path.append(types.SimpleNamespace(find_spec=self._note_import))
 
     def discard_writes(self) -> None:
         """At the start of a process, and after the top of the script: the client has its own version of what that has written."""
         os.chdir(self._cwd)
+        self._flush()
         before, self._known = self._known, self._scan_all()
-        self._discarded.update(path for path, version in self._known.items() if before.get(path) != version)
+        self._discard([path for path, version in self._known.items() if before.get(path) != version])
+        self._continued = {path: self._known[path][1] for path in descriptors_of(self.written & self._known.keys(), only_writing=True)}
+        """The files that the top keeps open for writing, as the client does, with the sizes up to which they are delivered."""
+        self._exclusive.clear()
+        self._private.clear()
         self._sent = set(self._known)
         self._digests: dict[str, bytes] = {}
         """Of the sent files, before a call wrote to them."""
@@ -108,80 +172,168 @@ class WorkFolder:
     def discard_imports_writes(self) -> None:
         for path in self.written:
             self._known.update(scan(path))
-            self._discarded.add(path)
+        self._discard(list(self.written))
         self.written.clear()
+        self._exclusive.clear()
+        self._private.clear()
+
+    def _discard(self, files: list[str]) -> None:
+        """A file that was used before it was written stands for the client's only if that has the same content. A log is not compared."""
+        for path in files:
+            is_used = path in self._checked or (self._keeps_content.get(path, True) and path not in self._appended)
+            is_compared = is_used and path.startswith(self._cwd) and os.path.isfile(path) and not self._is_cache(path)
+            self._discarded[path] = digest_of(path) if is_compared else b""
+            self._searches.update({glob.escape(self._name_of(path)): None} if is_compared else {})
+
+    def _flush(self) -> None:
+        """No result could carry what a worker writes at its end."""
+        if self.written and descriptors_of(self.written):
+            kinds = io.TextIOWrapper, io.BufferedWriter, io.BufferedRandom
+            self._writers = [weakref.ref(each) for each in gc.get_objects() if type(each) in kinds]
+        for writer in self._writers:
+            with contextlib.suppress(OSError, ValueError, AttributeError):
+                if writer().writable():
+                    writer().flush()
 
     def keep_files(self) -> None:
         """After the initializer, whose files all calls need. Those outside the working directory are downloads, and no results."""
+        self._private.clear()
         self._sent.update(now := self._scan_all())
         self._known.update({path: version for path, version in now.items() if not path.startswith(os.path.join(self._cwd, ""))})
 
     def _note_open(self, event: str, args: tuple[Any, ...]) -> None:
-        if event in _NEW_PATHS:
+        if event in _NEW_PATHS or event in _CHANGES:
             with contextlib.suppress(OSError, TypeError):
-                self._note_write(os.fsdecode(args[_NEW_PATHS[event]]))
+                if event in _CHANGES and is_own_caller("os", "pathlib") and not os.path.lexists(args[0]):
+                    self._note_missing(os.fsdecode(args[0]))
+                if (
+                    event == "os.mkdir"
+                    and is_own_caller("os", "pathlib")
+                    and _must_be_new()
+                    and os.path.abspath(args[0]) not in self._checked
+                ):
+                    self._exclusive.append(glob.escape(self._name_of(os.fsdecode(args[0]))))
+                self._note_write(os.fsdecode(args[_NEW_PATHS.get(event, 0)]), is_new=event in _NEW_PATHS)
         elif event == "open":
             with contextlib.suppress(OSError, TypeError):  # A descriptor has no path.
                 given = os.fsdecode(args[0])
                 path = os.path.abspath(given)
+                if args[2] & _WRITES and self._is_private(path) and is_own_caller(*_STANDARD) and not os.access(path, os.F_OK):
+                    self._private.add(path)
                 if path.startswith(self._own) or path.endswith(".pyc") or args[2] & getattr(os, "O_DIRECTORY", 0):
                     return
                 keeps = self._keeps_content.setdefault(path, not args[2] & (os.O_TRUNC | os.O_EXCL))
                 if args[2] & _WRITES:
                     self._note_write(given)
+                    self._appended.update([path] if args[2] & os.O_APPEND and not args[2] & os.O_RDWR else [])
                     if keeps and path in self._sent and (name := self._name_of(path)) not in self._digests:
                         self._digests[name] = digest_of(path)
                 # A traceback looks for the client's source files.
                 is_source = path.endswith(".py") and not path.startswith(self._top)
                 if keeps and path not in self._known and not is_source and not os.access(path, os.F_OK):
-                    self._searches[glob.escape(self._name_of(given))] = None
+                    self._note_missing(given, is_check=not args[2] & _WRITES)
 
-    def _note_write(self, given: str) -> None:
+    def _is_private(self, path: str) -> bool:
+        """Whether it is a hidden file of the home that is no cache, or lies directly in the temporary folder."""
+        if not (self._home and path.startswith(f"{self._home}/.")):
+            return False
+        return os.path.dirname(path) == paths.temporary if path.startswith(self._own) else not self._is_cache(path)
+
+    def _note_missing(self, given: str, is_check: bool = True) -> None:
+        """Libraries look for many settings in the home, so only the program's own look-ups count there."""
+        if not (path := os.path.abspath(given)).startswith(self._own):
+            is_setting = self._is_private(path) and is_own_caller(*_STANDARD)
+            self._searches[glob.escape(f"~{path.removeprefix(self._home or '')}" if is_setting else self._name_of(given))] = None
+            self._checked.update([path] if is_check else [])
+
+    def _note_import(self, name: str, folders: Sequence[str] | None = None, _: object = None) -> None:
+        """No finder has the module. The project may have it, if the program has computed its name."""
+        for folder in (folders or sys.path) if is_own_caller("importlib", "_frozen_importlib") else ():
+            if type(folder) is str and (path := os.path.abspath(f"{folder}/{name.rpartition('.')[2]}")).startswith(self._cwd):
+                self._searches.update(dict.fromkeys(glob.escape(self._name_of(path)) + end for end in (".py", "/*.py")))
+
+    def _note_write(self, given: str, is_new: bool = True) -> None:
         if not (path := os.path.abspath(given)).startswith(self._own) and "__pycache__" not in path:
             self.written.add(path)
-            if not os.access(os.path.dirname(path), os.F_OK):
+            if is_new and not os.access(os.path.dirname(path), os.F_OK):
                 self._searches[glob.escape(self._name_of(os.path.dirname(os.path.normpath(given))))] = None
 
-    def take_outputs(self, limit: int, is_whole: bool) -> tuple[dict[str, bytes], dict[str, bytes], list[str], list[str]]:
+    def take_outputs(self, limit: int, is_whole: bool) -> tuple[dict[str, bytes], dict[str, bytes], list[str], dict[str, tuple[int, int]]]:
         """The payload of `Outcome.FILES`. Without `is_whole`, it looks only for `outputs`.
 
         Removes the new ones, so that what a call finds does not depend on the calls that its worker ran before.
         """
+        self._flush()
         if self.patterns is not None:
-            starts = (os.path.normpath(os.path.join(self._cwd, literal_start(pattern))) for pattern in self.patterns)
-            now = {path: version for start in starts for path, version in scan(start)}
+            starts = {os.path.normpath(os.path.join(self._cwd, literal_start(pattern))): pattern for pattern in self.patterns}
+            # A pattern means the files behind a link to a folder, unless it names a new one.
+            followed = {start for start, pattern in starts.items() if start in self._sent or literal_start(pattern) != pattern}
+            now = dict(
+                each for start in starts for each in scan(os.path.join(start, "") if start in followed and os.path.isdir(start) else start)
+            )
         else:
             now = self._scan_all() if is_whole else {}
-            gone = self._sent - now.keys() if is_whole else set()
+            gone = {path for path in self._sent - now.keys() if not os.path.isdir(path)} if is_whole else set()
             self._sent -= gone
-            self._strays += [self._name_of(path) for path in gone if not (path.endswith(os.sep) or self._is_cache(path))]
+            self._strays += [self._name_of(path) for path in gone if not self._is_cache(path)]
+            self._strays += [path for path in self._private if os.path.isfile(path)]
         changed = {path: version for path, version in now.items() if self._known.get(path) != version}
-        self._known.update(changed)
         found = {path for path in changed if not path.endswith(os.sep) and self._is_output(path)}
-        folders = [f"{self._name_of(path)}/" for path in changed if path.endswith(os.sep) and self._is_output_folder(path)]
-        programs = [self._name_of(path) for path in found if os.name == "posix" and os.stat(path).st_mode & stat.S_IXUSR]
+        folders = {path for path in changed if path.endswith(os.sep) and self._is_output_folder(path)}
+        details = self._details_of({path: changed[path] for path in found | folders})
+        self._known.update(changed)
         updated = [self._name_of(path) for path in found if self._keeps_content.get(path)]
-        is_small = sum(map(os.path.getsize, found)) <= limit
-        contents = {self._name_of(path): pathlib.Path(path).read_bytes() for path in sorted(found) if is_small}
+        is_small = sum(changed[path][1] - self._continued.get(path, 0) for path in found) <= limit
+        contents = {self._name_of(path): self._content_of(path) for path in sorted(found) if is_small}
         # What is still written to a removed file would be lost.
-        for path in remove_unless_open(found - self._sent):
+        for path in (removed := remove_unless_open(found - self._sent)):
             del self._known[path]
-            self._known[os.path.join(os.path.dirname(path), "")] = 0, 0
-        self._keeps_content.clear()
-        self.written.clear()
+            self._known[os.path.join(os.path.dirname(path), "")] = FOLDER
+        for each in (self._keeps_content, self.written, self._private, self._checked, self._appended):
+            each.clear()
         if not is_small:
             raise OversizeError
+        if descriptors_of(found - removed):
+            _check_finalizers()
         bases = {name: digest for name, digest in self._digests.items() if name in contents}
-        self._digests.update((name, hashlib.sha256(contents[name]).digest()) for name in bases)
-        return contents | dict.fromkeys(folders, b""), bases, updated, programs
+        self._digests.update((name, hashlib.sha256(contents[name]).digest()) for name in map(self._name_of, found - removed))
+        return contents | {f"{self._name_of(path)}/": b"" for path in folders}, bases, updated, details
+
+    def _details_of(self, versions: dict[str, Version]) -> dict[str, tuple[int, int]]:
+        """The modes and times that the program has chosen, also for the folders of these paths."""
+        details, folders = {}, set[str]()
+        for path, (modified, _, mode) in versions.items():
+            earlier, _, usual = self._known.get(path) or (0, 0, stat.S_IFREG | (0o666 & ~self._umask))
+            is_usual = (mode == usual or os.name != "posix") and not stat.S_ISLNK(mode)
+            is_current = modified == earlier or self._started <= modified <= time.time_ns()
+            own = (CONTINUED, 0) if path in self._continued else (0 if is_usual else mode, 0 if is_current else modified)
+            details.update({self._name_of(path): own} if any(own) else {})
+            folder = pathlib.PurePosixPath(self._name_of(os.path.dirname(path)))
+            folders.update(map(str, [folder, *folder.parents][:-1]))
+        for name in folders if os.name == "posix" else ():
+            if (mode := os.stat(os.path.join(self._cwd, name)).st_mode) & 0o777 != 0o777 & ~self._umask:
+                details[f"{name}/"] = mode, 0
+        return details
+
+    def _content_of(self, path: str) -> bytes:
+        if stat.S_ISLNK(self._known[path][2]):
+            return os.fsencode(paths.client_path(os.readlink(path)))
+        with open(path, "rb") as file:
+            file.seek(self._continued.get(path, 0))
+            data = file.read()
+            self._continued.update({path: file.tell()} if path in self._continued else {})
+        # A path of another length would damage a binary format.
+        return data if b"\0" in data or data.startswith((b"\x80", b"%PDF")) else paths.client_text(data)
 
     def _is_output(self, path: str) -> bool:
         name = self._name_of(path)
-        if self.patterns is not None:
-            return any(matches(pattern, name) for pattern in self.patterns) and os.path.isfile(path)
-        if self._is_cache(path) or not (os.path.isfile(path) or os.path.islink(path)):
+        if not (os.path.isfile(path) or os.path.islink(path)):
             return False
-        if is_stray := os.path.isabs(name) or name.startswith("../") or not os.path.isfile(path):
+        if self.patterns is not None:
+            return any(matches(pattern, name) for pattern in self.patterns)
+        if self._is_cache(path):
+            return False
+        if is_stray := os.path.isabs(name) or name.startswith("../"):
             self._strays.append(name)
         return not is_stray
 
@@ -196,18 +348,19 @@ class WorkFolder:
         return is_cache(folder, os.path.relpath(path, folder).replace(os.sep, "/"))
 
     def take_searches(self, counts: bool) -> list[tuple[str, int | None]]:
-        """Call it before the outputs are removed. A folder that the call has made was not missed."""
+        """Call it before the outputs are removed. A folder that the call has made was missed only if the call needed a new one."""
         searches, self._searches = self._searches, {}
         whole = [(each, os.path.join(glob.escape(self._cwd), each)) for each in searches]
-        return [(each, len([*found_by(path)]) if counts else None) for each, path in whole if not os.path.isdir(path)]
+        exclusive, self._exclusive = [(each, 0) for each in self._exclusive if not os.path.isabs(each)], []
+        return [*exclusive, *((each, len([*found_by(path)]) if counts else None) for each, path in whole if not os.path.isdir(path))]
 
-    def take_changes(self) -> tuple[list[str], list[str]]:
+    def take_changes(self) -> tuple[list[str], dict[str, bytes]]:
         """Those that cannot be returned, and those that are discarded."""
         strays, self._strays = self._strays[:_MAX_STRAYS], []
-        discarded, self._discarded = self._discarded, set()
-        return strays, [*map(self._name_of, discarded)]
+        discarded, self._discarded = self._discarded, {}
+        return strays, {self._name_of(path): digest for path, digest in discarded.items()}
 
-    def _scan_all(self) -> dict[str, tuple[int, int]]:
+    def _scan_all(self) -> dict[str, Version]:
         """Without the hidden entries of the home, where libraries keep their caches."""
         found = dict(scan(self._top))
         with contextlib.suppress(OSError):
@@ -220,13 +373,16 @@ class WorkFolder:
         """Relative to the working directory, unless it is an absolute path that stands for none of the client's folders."""
         if not os.path.isabs(path):
             return os.path.normpath(os.path.join(os.path.relpath(os.getcwd(), self._cwd), path)).replace(os.sep, "/")
-        is_known = path.startswith(os.path.join(self._cwd, "")) or paths.client_path(path) != path
+        is_known = f"{path}{os.sep}".startswith(os.path.join(self._cwd, "")) or paths.client_path(path) != path
         return os.path.relpath(path, self._cwd).replace(os.sep, "/") if is_known else path
 
-    def _note_search(self, pattern_of: Callable[..., Any], *args: Any, **kwargs: Any) -> None:
+    def _note_search(self, pattern_of: Callable[..., Any], is_listing: bool, /, *args: Any, **kwargs: Any) -> None:
         with contextlib.suppress(OSError, TypeError, ValueError):
             if not (pattern := os.fsdecode(pattern_of(*args, **kwargs))).startswith(self._own):
-                self._searches[self._name_of(pattern)] = None
+                self._searches[name := self._name_of(pattern)] = None
+                # Unlike a pattern, a listing shows hidden files. Those at the top of a project are the settings of tools.
+                if is_listing and name != "*":
+                    self._searches[f"{'*/' * name.startswith('**')}{name[:-1]}.*"] = None
 
     def _watch_searches(self) -> None:
         """A search in a folder that was not sent raises nothing. Those of libraries count only if they find nothing."""
@@ -234,7 +390,7 @@ class WorkFolder:
         def below(folder: Any = ".", *rest: Any) -> str:
             return os.path.join(glob.escape(os.fsdecode(folder or ".")), *map(os.fsdecode, rest))
 
-        def watched(search: Callable[..., Any], pattern_of: Callable[..., str]) -> Callable[..., Any]:
+        def watched(search: Callable[..., Any], pattern_of: Callable[..., str], is_listing: bool = False) -> Callable[..., Any]:
             def results(found: Iterator[Any], note: Callable[[], None]) -> Iterator[Any]:
                 is_empty = True
                 for each in found:
@@ -245,8 +401,8 @@ class WorkFolder:
 
             @functools.wraps(search)
             def searching(*args: Any, **kwargs: Any) -> Any:
-                note = functools.partial(self._note_search, pattern_of, *args, **kwargs)
-                if is_own_caller("glob"):
+                note = functools.partial(self._note_search, pattern_of, is_listing, *args, **kwargs)
+                if is_own_caller("glob", "shutil"):
                     note()
                 return results(search(*args, **kwargs), note)
 
@@ -255,8 +411,8 @@ class WorkFolder:
         def listing(search: Callable[..., Any]) -> Callable[..., Any]:
             @functools.wraps(search)
             def searching(path: Any = None) -> Any:
-                if is_own_caller():
-                    self._note_search(below, path, "*")
+                if is_own_caller("shutil", "tarfile"):
+                    self._note_search(below, True, path, "*")
                 return search(path)
 
             return searching
@@ -265,8 +421,8 @@ class WorkFolder:
         os.supports_fd.update([os.scandir] if os.name == "posix" else [])
         os.listdir = listing(_except_package_searches(os.listdir))
         glob.iglob = watched(glob.iglob, lambda pathname, root_dir=None, **_: below(root_dir, pathname))
-        os.walk = watched(os.walk, lambda top, *_, **__: below(top, "**", "*"))
-        pathlib.Path.iterdir = watched(pathlib.Path.iterdir, lambda path: below(path, "*"))  # type: ignore[method-assign]
+        os.walk = watched(os.walk, lambda top, *_, **__: below(top, "**", "*"), True)
+        pathlib.Path.iterdir = watched(pathlib.Path.iterdir, lambda path: below(path, "*"), True)  # type: ignore[method-assign]
         for name, middle in (("glob", ""), ("rglob", "**")):
             search = getattr(pathlib.Path, name)
             setattr(pathlib.Path, name, watched(search, lambda path, pattern, middle=middle, **_: below(path, middle, pattern)))
@@ -281,7 +437,8 @@ class WorkFolder:
             def watched(path: Any, **options: Any) -> Any:
                 found = check(path, **options)
                 if not found and is_own_caller() and not os.path.lexists(path):
-                    self._note_search(lambda: glob.escape(os.fsdecode(path)))
+                    with contextlib.suppress(TypeError, ValueError):
+                        self._note_missing(os.fsdecode(path))
                 return found
 
             if owner is os.path:

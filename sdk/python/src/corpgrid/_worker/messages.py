@@ -9,6 +9,7 @@ stop after any call; the client sends the remaining ones again. An output with k
 from __future__ import annotations
 
 import enum
+import stat
 import struct
 from collections.abc import Sequence
 from typing import Any, NamedTuple
@@ -37,7 +38,7 @@ class Script(NamedTuple):
     """The globals that a value needs of the modules whose code travels in pickles, such as `__main__` (script_state.py)."""
 
     groups: tuple[tuple[tuple[Variable, ...], Stream | None], ...]
-    """Variables that share objects, with the list of their values unless the worker has them from the top of the script.
+    """Variables that share objects, with the list of their values unless the worker's own run of the top decides them.
 
     A group refers only to the definitions of earlier ones.
     """
@@ -57,6 +58,8 @@ function and for those in the arguments, the name of each result's file, or None
 
 RECORD = struct.Struct("<BfI")
 """The outcome, the seconds that the call took, and the size of the payload."""
+
+CONTINUED = stat.S_IFIFO
 
 BATCH_BYTES = 4 * 2**20
 """A worker stops when its output has reached this size, so an output exceeds the limit of a result by little more than this."""
@@ -101,6 +104,12 @@ class LoggerSetting(NamedTuple):
     """The lowest level of its handlers; None if it has none."""
     is_stdout: bool
     """Its records must keep their order with printed text."""
+    filters: Sequence[Sequence[str]] = ()
+    """The `filter_names` of each handler."""
+
+
+def filter_names(handler: Any) -> list[str]:
+    return [getattr(each, "__qualname__", type(each).__qualname__) for each in handler.filters]
 
 
 LOG_RECORD = '\x1e{"logger": '
@@ -148,7 +157,14 @@ class Layout(NamedTuple):
     outputs: Sequence[str] | None = None
     """None takes all files but caches."""
     folders: Sequence[str] = ()
-    """To be created. Like `outputs`, they are relative to `cwd`."""
+    """To be created. Like `outputs` and `start`, they are relative to `cwd`."""
+    start: str = "."
+    """Where the top of the script runs."""
+    modules: Sequence[str] | None = None
+    """The user's modules and their data that belong into `cwd`. None if the program imports only from other folders."""
+    umask: int = 0o022
+    links: Sequence[tuple[str, str]] = ()
+    """To folders of the project, with their targets."""
 
 
 class TopSource(NamedTuple):
@@ -193,7 +209,8 @@ class Outcome(enum.IntEnum):
     GENERATOR = 7
     FILES = 8
     """It belongs to the preceding call. The payload encodes its outputs by name, their earlier hashes, the names of those that
-    were appended to or read first, and those of the executable ones. The name of an empty folder ends with a slash."""
+    were appended to or read first, and their modes and times, with zero for an ordinary one. The name of a folder ends with a slash.
+    The content of a link is its target. With the mode `CONTINUED`, it is what the call has added to a file that the top has opened."""
     NEEDS_PACKAGES = 9
     """The worker has imported a `STUB`, so the call must run in an environment with all packages."""
     REMARKS = 10
@@ -203,6 +220,7 @@ class Outcome(enum.IntEnum):
     TOP_RAISED = 12
     REPORT = 13
     """It follows a call that may have used files. The payload encodes the patterns for which it has searched, each with the number of
-    matches or None, its changes that cannot be returned, and the files that imports or the top of the script have written."""
+    matches or None, its changes that cannot be returned, and the files that imports or the top of the script have written, each with
+    its hash if they first checked for it."""
     PRINTED = 14
     """The payload encodes what the preceding call has printed beyond the size of the log, as pairs of a descriptor and bytes."""

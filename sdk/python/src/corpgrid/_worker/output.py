@@ -5,6 +5,7 @@ and the process of the calls passes on the rest. Windows has only one process, s
 """
 
 import contextlib
+import copy
 import io
 import json
 import logging
@@ -15,34 +16,32 @@ import select
 import sys
 import tempfile
 import threading
-import time
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from typing import Any
 
-from .messages import LOG_RECORD, LoggerSetting
+from .encode import encode
+from .messages import LOG_RECORD, LoggerSetting, filter_names
+from .module_values import ATOMS
+from .paths import client_text
 from .system import c_library, locked
 
 LIVE_BYTES = 256 * 2**10
 """Half of what the log of a shard keeps for certain."""
-_LEASE_SECONDS = 5
-"""With `durable=False`, the shards of this time share a log."""
-_ROOM, _IS_USED = range(2)
+_ROOM, _IS_USED, _IS_DISCARDING = range(3)
 
 
 class _WindowsStream(io.FileIO):
     output: "Output"
 
     def write(self, data: Any) -> int:
-        if not self.output.is_discarding:
-            self.output.pass_on(self.fileno(), bytes(data))
+        self.output.pass_on(self.fileno(), bytes(data))
         return len(data)
 
 
 class Output:
     def __init__(self) -> None:
-        self.is_discarding = False
-        self._shared = memoryview(mmap.mmap(-1, 16)).cast("q")
-        self._shared[_ROOM], self._since = LIVE_BYTES, time.monotonic()
+        self._shared = memoryview(mmap.mmap(-1, 24)).cast("q")
+        self.start_shard()
         self._held = tempfile.TemporaryFile(buffering=0)  # noqa: SIM115
         self._logs = {descriptor: os.fdopen(os.dup(descriptor), "wb") for descriptor in (1, 2)}
         self._pipes = {descriptor: os.pipe() for descriptor in (1, 2) if sys.platform != "win32"}
@@ -62,8 +61,8 @@ class Output:
             os.dup2(writer, descriptor)
 
     def start_shard(self) -> None:
-        if (now := time.monotonic()) > self._since + _LEASE_SECONDS:
-            self._shared[_ROOM], self._since = LIVE_BYTES, now
+        """A lease ends with a call that has printed, so that call has a log of its own too."""
+        self._shared[_ROOM] = LIVE_BYTES
 
     def wait_for(self, child: int) -> int:
         """Passes on what the process prints until it ends. Returns its exit code."""
@@ -88,6 +87,9 @@ class Output:
                 self.pass_on(descriptor, os.read(reader, 2**16))
 
     def pass_on(self, descriptor: int, data: bytes) -> None:
+        if self._shared[_IS_DISCARDING]:
+            return
+        data = client_text(data)
         self._shared[_IS_USED] = True
         self._shared[_ROOM] -= len(data)
         if self._shared[_ROOM] < 0:
@@ -100,8 +102,8 @@ class Output:
         self._logs[descriptor].flush()
 
     def _flush(self) -> None:
-        for stream in self._streams:
-            with contextlib.suppress(ValueError):  # A call may have closed it.
+        for stream in (sys.stdout, sys.stderr, *self._streams):
+            with contextlib.suppress(Exception):  # The program may have closed or replaced it.
                 stream.flush()
         self._flush_c_streams(None)
 
@@ -130,33 +132,45 @@ class Output:
 
     @contextlib.contextmanager
     def discarded(self) -> Iterator[None]:
-        saved, self.is_discarding = [os.dup(1), os.dup(2)], True
-        with open(os.devnull, "wb") as nowhere:
-            os.dup2(nowhere.fileno(), 1)
-            os.dup2(nowhere.fileno(), 2)
+        self._shared[_IS_DISCARDING] = True
         try:
             yield
         finally:
-            self._flush()
-            self.is_discarding = False
-            for descriptor, copy in enumerate(saved, 1):
-                os.dup2(copy, descriptor)
-                os.close(copy)
+            self.take_held(is_thorough=True)
+            self._shared[_IS_DISCARDING] = False
 
 
 class ClientHandlers(logging.Handler):
     """Passes records to the handlers that one logger has on the client."""
 
-    def __init__(self, setting: LoggerSetting) -> None:
+    def __init__(self, setting: LoggerSetting, own: Sequence[logging.Handler]) -> None:
+        """`own` are those that the top has made here. Their filters may read the state of a call, so they run here."""
         super().__init__(setting.handler_level or 0)
         self._logger = setting.name
         self._stream: Any = sys.stdout if setting.is_stdout else sys.stderr
+        self._handlers = [
+            own[at] if names and at < len(own) and filter_names(own[at]) == names else None for at, names in enumerate(setting.filters)
+        ]
+        self._has_filters = any(setting.filters)
 
     def emit(self, record: logging.LogRecord) -> None:
         try:
-            trace = logging.Formatter().formatException(record.exc_info) if record.exc_info else record.exc_text
-            fields = {**vars(record), "msg": record.getMessage(), "exc_text": trace, "args": None, "exc_info": None}
-            text = json.dumps(self._logger) + ', "record": ' + json.dumps(fields, default=str, skipkeys=True)
-            self._stream.write(f"{LOG_RECORD}{text}}}\n")
+            if None in self._handlers or not self._handlers:
+                self._send(record, "skip", [at for at, each in enumerate(self._handlers) if each])
+            for at, handler in enumerate(self._handlers):
+                if handler and record.levelno >= handler.level and (verdict := handler.filter(own := copy.copy(record))):
+                    self._send(verdict if isinstance(verdict, logging.LogRecord) else own, "only", at)
         except Exception:
             self.handleError(record)
+
+    def _send(self, record: logging.LogRecord, selection: str, handlers: object) -> None:
+        trace = logging.Formatter().formatException(record.exc_info) if record.exc_info else record.exc_text
+        fields = {**vars(record), "msg": record.getMessage(), "exc_text": trace, "args": None, "exc_info": None}
+        exact = {name: value for name, value in fields.items() if type(value) not in ATOMS}
+        exact |= {"msg": (record.msg, record.args)} if self._has_filters and selection == "skip" else {}
+        data = {}
+        for name, value in exact.items():
+            with contextlib.suppress(Exception):  # Its text remains.
+                data[name] = encode(value, 2**16).decode("latin-1")
+        text = json.dumps({"logger": self._logger, selection: handlers, "record": fields, "data": data}, default=str, skipkeys=True)
+        self._stream.write(f"{LOG_RECORD[0]}{text}\n")

@@ -6,22 +6,21 @@ from collections.abc import Callable
 from typing import Any
 
 from .._errors import ResultError
-from .module_values import FrozenDict
+from .module_values import ATOMS, FrozenDict, is_user_class
 from .scan import scan
 
 roots: list[tuple[str, str]] = []
 """Folders or files of the client, each with its place here."""
 translates = False
 """Until the worker has files of the client, a path in an argument may be only data, and stays as it is."""
-_is_used = False
+temporary: str | None = None
+"""The sandbox's folder for `tempfile`."""
 
 
-def _to_worker(text: str) -> str:
-    global _is_used
+def in_mirror(text: str) -> str:
     for client, worker in roots:
         separator = "/" if client.startswith("/") else "\\"
         if text.startswith(client) and text[len(client) : len(client) + 1] in ("", "/", separator):
-            _is_used = True
             return worker + text[len(client) :].replace(separator, os.sep)
     return text
 
@@ -33,10 +32,18 @@ def client_path(text: str) -> str:
     return text
 
 
+def client_text(data: bytes) -> bytes:
+    """With the client's paths in place of the worker's. No other text looks like these, because they have the name of the mirror."""
+    for client, worker in roots:
+        data = data.replace(os.fsencode(worker), os.fsencode(client))
+    return data
+
+
 def _to_client(text: str) -> str:
-    """A text that the client has sent may also look like a path of the worker."""
-    moved = client_path(text)
-    return moved if moved is text or _is_used or os.path.lexists(text) else text
+    text = client_path(text)
+    for client, worker in roots:
+        text = text.replace(worker, client)
+    return text
 
 
 def local_path(text: str) -> pathlib.Path:
@@ -44,13 +51,25 @@ def local_path(text: str) -> pathlib.Path:
     return pathlib.Path(to_worker(text))
 
 
+def _is_plain(kind: Any) -> bool:
+    """Whether its instances consist of their `__dict__`."""
+    if kind.__name__ in ("Namespace", "SimpleNamespace"):
+        return kind.__module__ in ("argparse", "types")
+    return kind.__new__ is object.__new__ and is_user_class(kind) and not hasattr(kind, "__slots__")
+
+
 def translated(value: Any, translate: Callable[[str], Any], depth: int = 5) -> Any:
     """The same object if it holds no such path."""
-    kind = type(value)
+    kind: Any = type(value)
     if kind is str:
         return translate(value)
     if kind in (pathlib.PosixPath, pathlib.WindowsPath) and translate in (_to_client, _result_to_worker):
         return pathlib.Path(translate(str(value)))
+    if depth and kind not in ATOMS and _is_plain(kind):
+        if (attributes := translated(vars(value), translate, depth)) is not vars(value):
+            value = kind.__new__(kind)
+            vars(value).update(attributes)
+        return value
     if depth == 0 or kind not in (list, tuple, dict, FrozenDict, set, frozenset):
         return value
     is_mapping = kind in (dict, FrozenDict)
@@ -62,24 +81,28 @@ def translated(value: Any, translate: Callable[[str], Any], depth: int = 5) -> A
 
 
 def _result_to_worker(text: str) -> str:
-    return _to_worker(text)
+    return in_mirror(text)
 
 
 def has_worker_path(payload: bytes | bytearray) -> bool:
-    return any(os.fsencode(worker) in payload for _, worker in roots)
+    return any(os.fsencode(worker) in payload for _, worker in roots) or bool(temporary and os.fsencode(temporary) in payload)
 
 
 def check_result(payload: bytes | bytearray) -> None:
-    """Raises for a path of the worker that `to_client` has not reached, as in an object or in the middle of a text."""
+    """Raises for a path of the worker that `to_client` has not reached, as in a library's object, and for that of a temporary file."""
+    for name in os.listdir(temporary) if temporary else ():
+        if os.fsencode(path := f"{temporary}/{name}") in payload:
+            message = f"The result names {path}, which is a temporary file or folder of the worker, and does not arrive."
+            raise ResultError("RESULT_NOT_DATA", message, fix='Write it below the working directory, as with tempfile\'s dir=".".')
     for client, worker in roots:
         for path, _ in scan(worker) if worker not in client and os.fsencode(worker + os.sep) in payload else ():
             if not path.endswith((".py", os.sep)) and os.fsencode(path) in payload:
-                message = f"The result contains the worker's path {path} inside an object or a text, where it cannot be translated."
+                message = f"The result contains the worker's path {path} inside an object, where it cannot be translated."
                 raise ResultError("RESULT_NOT_DATA", message, fix="Pass and return relative paths.")
 
 
 def to_worker(value: Any) -> Any:
-    return translated(value, _to_worker) if translates else value
+    return translated(value, in_mirror) if translates else value
 
 
 def result_to_worker(value: Any) -> Any:

@@ -6,11 +6,12 @@ import os
 import re
 from collections.abc import Iterator
 from fnmatch import fnmatchcase
+from pathlib import Path
 
 from .._file_patterns import shared_pattern
 
 _CACHE_MARKS = ("CACHEDIR.TAG", "pyvenv.cfg", "func_code.py")
-"""A folder with one of these is a cache. `joblib.Memory` writes the last, and a .gitignore."""
+"""A folder with one of these is a cache. `joblib.Memory` writes the last."""
 _search = glob.iglob  # Before the worker wraps it.
 
 
@@ -18,8 +19,17 @@ def is_cache(folder: str, name: str) -> bool:
     """Whether a path below the folder holds what a tool makes again if it is missing. `name` has slashes."""
     parts = name.split("/")
     folders = (os.path.join(folder, *parts[:length]) for length in range(1, len(parts) + 1) if parts[length - 1] != "..")
-    is_known = parts[-1] == ".gitignore" or "node_modules" in parts or shared_pattern("toolCache").search(name)
+    is_known = (
+        (parts[-1] == ".gitignore" and _ignores_all(os.path.join(folder, name)))
+        or "node_modules" in parts
+        or shared_pattern("toolCache").search(name)
+    )
     return bool(is_known) or any(os.access(os.path.join(each, mark), os.F_OK) for each in folders for mark in _CACHE_MARKS)
+
+
+def _ignores_all(file: str) -> bool:
+    """As the .gitignore that `joblib.Memory` writes above its cache."""
+    return os.access(file, os.R_OK) and os.path.isfile(file) and Path(file).read_bytes().split()[-1:] == [b"*"]
 
 
 def found_by(pattern: str) -> Iterator[str]:

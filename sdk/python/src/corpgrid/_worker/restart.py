@@ -7,6 +7,7 @@ this one has used.
 import contextlib
 import gc
 import importlib
+import multiprocessing.process
 import os
 import pickle
 import signal
@@ -52,10 +53,9 @@ class Processes:
         return handover
 
     def restart(self, handover: object) -> NoReturn:
-        if children := sys.modules.get("multiprocessing"):
-            for child in children.active_children():
-                child.kill()
-                child.join()
+        for child in multiprocessing.active_children():
+            child.kill()
+            child.join()
         new = [name for name, module in list(sys.modules.items()) if name not in self._inherited and namespace_of(module).get("__file__")]
         libraries = [name for name in new if not is_own_module(name)]
         pickle.dump((handover, libraries, dict(os.environ) if libraries else {}), self._file, 5)
@@ -77,6 +77,14 @@ class Processes:
         os.environ.update(own_environment)
         for name in filter(is_own_module, sys.modules.keys() - loaded):
             del sys.modules[name]
+
+
+def become_child() -> None:
+    """Of a pool, as multiprocessing sees it. Programs make file names and seeds of the number, so no other worker may have it."""
+    process: Any = multiprocessing.process
+    current, number = process.current_process(), int.from_bytes(os.urandom(4), "big") // 2 + 1
+    process._parent_process = process._ParentProcess("MainProcess", os.getppid(), os.pipe()[0])
+    current._identity, current.name = (number,), f"GridProcess-{number}"
 
 
 def _end_with(status: int) -> NoReturn:

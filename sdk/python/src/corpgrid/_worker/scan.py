@@ -11,8 +11,12 @@ _SKIPPED = (".packages", "__pycache__")
 _AT_FDCWD = -100
 _AT_SYMLINK_NOFOLLOW = 0x100
 _AT_EMPTY_PATH = 0x1000
-_STATX_MTIME_AND_SIZE = 0x240
-_STATX = struct.Struct("=40xQ64xqI132x")
+_STATX_MODE_MTIME_AND_SIZE = 0x243
+_STATX = struct.Struct("=28xH10xQ64xqI132x")
+
+Version = tuple[int, int, int]
+"""A file's mtime, size and mode."""
+FOLDER: Version = 0, 0, 0
 
 _statx = None
 if sys.platform == "linux":
@@ -23,13 +27,17 @@ if sys.platform == "linux":
         _statx = ctypes.CDLL(None).statx
 
 
-def _version_of(entry: os.DirEntry[str], path: str) -> tuple[int, int]:
+def _version_of(entry: os.DirEntry[str], path: str) -> Version:
     # AT_EMPTY_PATH has no effect with a path, but the sandbox does not watch such a call. A watched one is several times as slow.
-    if _statx and _statx(_AT_FDCWD, os.fsencode(path), _AT_SYMLINK_NOFOLLOW | _AT_EMPTY_PATH, _STATX_MTIME_AND_SIZE, _buffer) == 0:
-        size, seconds, nanoseconds = _STATX.unpack_from(_buffer)
-        return seconds * 10**9 + nanoseconds, size
+    if _statx and _statx(_AT_FDCWD, os.fsencode(path), _AT_SYMLINK_NOFOLLOW | _AT_EMPTY_PATH, _STATX_MODE_MTIME_AND_SIZE, _buffer) == 0:
+        mode, size, seconds, nanoseconds = _STATX.unpack_from(_buffer)
+        return seconds * 10**9 + nanoseconds, size, mode
     status = entry.stat(follow_symlinks=False)
-    return status.st_mtime_ns, status.st_size
+    return status.st_mtime_ns, status.st_size, status.st_mode
+
+
+def exists_unrecorded(path: str) -> bool:
+    return _statx(_AT_FDCWD, os.fsencode(path), _AT_EMPTY_PATH, 0, _buffer) == 0 if _statx else os.access(path, os.F_OK)
 
 
 @contextlib.contextmanager
@@ -43,11 +51,11 @@ def unrecorded(folder: str) -> Iterator[str | int]:
         yield opened
 
 
-def _below(folder: str) -> Iterator[tuple[str, tuple[int, int]]]:
+def _below(folder: str) -> Iterator[tuple[str, Version]]:
     start = os.path.join(folder, "")
     with contextlib.suppress(OSError), unrecorded(folder) as opened:
         if not (entries := list(scandir(opened))):
-            yield start, (0, 0)
+            yield start, FOLDER
         for entry in entries:
             path = start + entry.name
             if not entry.is_dir(follow_symlinks=False):
@@ -56,11 +64,11 @@ def _below(folder: str) -> Iterator[tuple[str, tuple[int, int]]]:
                 yield from _below(path)
 
 
-def scan(path: str) -> Iterator[tuple[str, tuple[int, int]]]:
+def scan(path: str) -> Iterator[tuple[str, Version]]:
     """The files at or below a path, with their versions. An empty folder counts as one whose path ends with a separator."""
-    if os.path.isdir(path):
+    if os.path.isdir(path) and not os.path.islink(path):
         yield from _below(path)
         return
     with contextlib.suppress(OSError):
         status = os.lstat(path)
-        yield path, (status.st_mtime_ns, status.st_size)
+        yield path, (status.st_mtime_ns, status.st_size, status.st_mode)

@@ -2,6 +2,7 @@
 
 import contextlib
 import functools
+import hashlib
 import io
 import linecache
 import os
@@ -25,6 +26,7 @@ namespace = vars(_main)
 _top: tuple[TopSource, str, types.CodeType] | None = None
 from_top: dict[str, Any] = {}
 """The globals as the top has left them."""
+_digests: dict[str, bytes] = {}
 _definitions: dict[str, Any] = {}
 _is_saved = False
 
@@ -42,6 +44,25 @@ def start() -> None:
         run_top(namespace, *_top)
         namespace.update({name: paths.result_to_worker(value) for name, value in namespace.items() if not name.startswith("__")})
         from_top.update(namespace)
+        # A callback may change these before any call names them.
+        _digests.update(
+            {name: digest_of(value) for name, value in from_top.items() if type(value) in (dict, list, set) and name[:2] != "__"}
+        )
+
+
+def digest_at_start(name: str) -> bytes:
+    return _digests.get(name) or digest_of(from_top.get(name))
+
+
+def digest_of(value: object) -> bytes:
+    """Empty if it cannot be pickled."""
+    digest = hashlib.sha256()
+    pickler = pickle.Pickler(types.SimpleNamespace(write=lambda data: digest.update(pickle.PickleBuffer(data).raw())), 5)
+    pickler.fast = True  # Equal strings may be one object or several.
+    with contextlib.suppress(Exception):
+        pickler.dump(value)
+        return digest.digest()
+    return b""
 
 
 class _ResultPickler(cloudpickle.Pickler):  # type: ignore[misc]

@@ -93,16 +93,24 @@ def receive(sent: Script, load: Callable[[Stream], Any]) -> None:
             _namespace(module)[name] = Withheld(message, "Name it in the function, or pass it as an argument.", kind)
     for variables, stream in missing:
         token = object()
-        for module, name in (each.key for each in variables if stream is None):
+        values = () if stream is None else load(stream)
+        is_own = stream is None or (not any(each.digest for each in variables) and _equal_top(variables, values))
+        for module, name in (each.key for each in variables if is_own):
             if type(_namespace(module).get(name)) is Withheld and name in script.from_top:  # The program has undone its change.
                 _namespace(module)[name] = script.from_top[name]
-        for variable, value in zip(variables, () if stream is None else load(stream), strict=False):
+        for variable, value in zip(variables, () if is_own else values, strict=False):
             # What the initializer or a call has assigned stays, as in a forked worker.
             if variable.key[0] not in _imported and _is_untouched(variable.key):
                 _assign(variable, to_worker(value), is_alone=len(variables) == 1)
         _held.update({each.key: (each.digest, token) for each in variables if each.key not in _held})
     if not is_outdated:
         _current[:] = [sent, *_current[:7]]
+
+
+def _equal_top(variables: tuple[Variable, ...], values: Any) -> bool:
+    """The worker then keeps its own objects, to which libraries may refer."""
+    digests = [script.digest_at_start(each.key[1]) for each in variables]
+    return all(digests) and digests == [*map(script.digest_of, values)]
 
 
 def _is_untouched(key: Key) -> bool:

@@ -4,6 +4,7 @@ import builtins
 import contextlib
 import functools
 import importlib
+import io
 import logging
 import os
 import sys
@@ -16,7 +17,7 @@ from .libraries import LIBRARIES
 from .messages import Change, LoggerSetting, Settings, State, portable_filter
 from .module_values import ABSENT, assign_part, can_be_refilled, part_of, refill
 from .output import ClientHandlers
-from .paths import to_worker
+from .paths import in_mirror, to_worker
 from .seeds import ImportsKeepSeeds
 from .unpickling import load_bytes
 from .withheld import SECRET_FIX, Withheld, withhold_variables
@@ -34,15 +35,21 @@ class _ByName(type):
 def set_environment(initial: Sequence[tuple[str, str | bool]], state: State) -> None:
     """The variables of the job, its environment and its sandbox stay."""
     variables = dict([*initial, *state.variables])
-    own = os.environ.keys() - {"TZ", "USER", "LOGNAME"}
-    os.environ.update({name: to_worker(value) for name, value in variables.items() if type(value) is str and name not in own})
+    own_path = os.environ.get("PATH", "")
+    own = {name for name in os.environ if name not in ("TZ", "USER", "LOGNAME") and not name.endswith("_THREADS")}
+    os.environ.update({name: to_worker(value) for name, value in variables.items() if type(value) is str and name not in {*own, "PATH"}})
+    if type(path := variables.get("PATH")) is str and os.name == "posix":
+        os.environ["PATH"] = ":".join(map(in_mirror, path.split(":"))).replace("\0", own_path)
     withhold_variables({name for name, value in variables.items() if value is True})
     if (zone := os.environ.get("TZ")) and sys.platform != "win32":
         if not os.path.exists(f"/usr/share/zoneinfo/{zone}"):
             os.environ["TZDIR"] = f"{sys.prefix}/share/zoneinfo"
         time.tzset()
-    hidden: Any = Withheld("An argument of the script looks secret, so it was not sent to the worker.", SECRET_FIX)
-    sys.argv[:] = [hidden if each is None else to_worker(each) for each in state.arguments] or sys.argv[:1]
+    hidden = "Argument {} of the script looks secret, so it was not sent to the worker."
+    arguments: Any = [
+        Withheld(hidden.format(at), SECRET_FIX) if each is None else to_worker(each) for at, each in enumerate(state.arguments)
+    ]
+    sys.argv[:] = arguments or sys.argv[:1]
 
 
 class AppliedSettings:
@@ -55,6 +62,7 @@ class AppliedSettings:
         self._has_errors = False
         self._filters: list[Any] = list(warnings.filters)
         self._handled: list[logging.Logger] = []
+        self._replaced: dict[str, list[logging.Handler]] = {}
         self._early_loggers: list[LoggerSetting] = []
         """Those that did not exist yet. The library that creates one may set its level at import, which on the client came first."""
 
@@ -123,8 +131,11 @@ class AppliedSettings:
             logger.propagate, logger.disabled = each.propagates, each.is_disabled
             # A logger that is new to the client's settings has the handlers of the top and of imports, which the client has too.
             is_replaced = each.name not in known and each.handler_level is not None
-            others = [] if is_replaced else [handler for handler in logger.handlers if not isinstance(handler, ClientHandlers)]
-            logger.handlers = others if each.handler_level is None else [*others, ClientHandlers(each)]
+            own = self._replaced.setdefault(each.name, logger.handlers) if is_replaced else self._replaced.get(each.name, [])
+            others = [handler for handler in logger.handlers if not isinstance(handler, ClientHandlers)]
+            # A call may read what it has logged into memory.
+            others = [handler for handler in others if not is_replaced or type(getattr(handler, "stream", None)) is io.StringIO]
+            logger.handlers = others if each.handler_level is None else [*others, ClientHandlers(each, own)]
         self._handled = [logging.getLogger(each.name) for each in settings.loggers if each.handler_level is not None]
 
 

@@ -7,7 +7,7 @@ import os
 import signal
 import sys
 import time
-from collections.abc import Iterator
+from collections.abc import Collection, Iterator
 from typing import IO
 
 TIMEOUT_STATUS = 0x102
@@ -63,16 +63,27 @@ def deadline(seconds: float) -> Iterator[None]:
             signal.setitimer(signal.ITIMER_REAL, 0)
 
 
+def descriptors_of(files: Collection[str], only_writing: bool = False) -> dict[str, int]:
+    """Of those that this process has open. `only_writing` leaves out a descriptor that can read. Windows does not list them."""
+    opened, found = {}, {}
+    if files and sys.platform != "win32":
+        import fcntl
+
+        for descriptor in map(int, os.listdir("/dev/fd")):
+            with contextlib.suppress(OSError):
+                if not only_writing or fcntl.fcntl(descriptor, fcntl.F_GETFL) & os.O_ACCMODE == os.O_WRONLY:
+                    opened[os.fstat(descriptor)[1:3]] = descriptor
+    for file in files:
+        with contextlib.suppress(OSError, KeyError):
+            found[file] = opened[os.lstat(file)[1:3]]
+    return found
+
+
 def remove_unless_open(files: set[str]) -> set[str]:
     """Returns those that it has removed. Windows refuses to remove an open file."""
-    opened = set()
-    for name in os.listdir("/dev/fd") if files and sys.platform != "win32" else ():
-        with contextlib.suppress(OSError):
-            opened.add(os.fstat(int(name))[1:3])
     removed = set()
-    for file in files:
+    for file in files - descriptors_of(files).keys():
         with contextlib.suppress(PermissionError):
-            if os.lstat(file)[1:3] not in opened:
-                os.remove(file)
-                removed.add(file)
+            os.remove(file)
+            removed.add(file)
     return removed

@@ -13,6 +13,8 @@ from .objects import is_own_module
 SECRET_FIX = 'Give it to the job with Executor(job={"secrets": [...]}), or if it is no secret, pass it as an argument.'
 OWN_OBJECT = "own"
 """The kind of an instance of the user's classes. Other kinds are `function`, the name of a built-in class, or empty."""
+_OF_VARIABLES = ("os", "collections", "_collections_abc", "posixpath", "ntpath")
+_refused: list[tuple[str, str]] = []
 
 
 def is_own_caller(*through: str) -> bool:
@@ -20,6 +22,10 @@ def is_own_caller(*through: str) -> bool:
     frame = sys._getframe(2)
     while frame.f_back and str(frame.f_globals.get("__name__")).split(".")[0] in through:
         frame = frame.f_back
+    return _is_own(frame)
+
+
+def _is_own(frame: types.FrameType) -> bool:
     # A function that has travelled by value may be of a module that the worker lacks.
     return (module := str(frame.f_globals.get("__name__"))) not in sys.modules or is_own_module(module)
 
@@ -45,7 +51,23 @@ class Withheld:
 
 def refuse(value: Withheld, *_: object, **__: object) -> NoReturn:
     message, fix, _kind = object.__getattribute__(value, "_parts")
+    frame = sys._getframe(1)
+    while frame.f_back and (frame.f_globals is globals() or frame.f_globals.get("__name__") in _OF_VARIABLES):
+        frame = frame.f_back
+    if _is_own(frame):
+        _refused[:] = [(message, fix)]
     raise NotReproducibleError("NOT_SENT", message, fix=fix)
+
+
+def raise_if_caught() -> None:
+    """Raises again if the program has caught a refusal, and has gone on without the value."""
+    if _refused:
+        message, fix = _refused[0]
+        raise NotReproducibleError("NOT_SENT", message, fix=fix)
+
+
+def forget_refusals() -> None:
+    _refused.clear()
 
 
 _OPERATORS = "add sub mul truediv floordiv mod pow matmul and or xor lshift rshift"
@@ -62,7 +84,7 @@ def withhold_variables(names: Collection[str]) -> None:
             try:
                 return super().__getitem__(name)
             except KeyError:
-                if name not in names or not is_own_caller("os", "collections", "_collections_abc"):
+                if name not in names or not is_own_caller(*_OF_VARIABLES):
                     raise
             fix = f'Use Executor(job={{"secrets": ["{name}"]}}), or if it is no secret, Executor(env={{"{name}": ...}}).'
             return Withheld(f"The environment variable {name} looks secret, so it was not sent to the worker.", fix)
