@@ -119,6 +119,9 @@ class LocalGrid:
                 job["workers"].pop().communicate()
         return {"entries": [], "next": "", "observations": [], "unwatched": 0, "watchSeconds": 0, "seconds": 0}
 
+    def retrying(self, call: Callable[[], Any]) -> Any:
+        return call()
+
     def _job_of(self, path: str) -> Any:
         return self._jobs.get([*path.split("/"), ""][3])
 

@@ -32,12 +32,12 @@ def test_an_existing_output(tmp_path: Path, excess: int) -> None:
     os.truncate(log, 64 * 2**20 + excess)
     assert Inputs(tmp_path, [], ("log",)).find() == ([] if excess else [log])
     if excess:
-        assert "without the present content" in str(deliver(tmp_path, ["log"], ({"log": b"new"}, {}, ["log"], [])))
+        assert "without the present content" in str(deliver(tmp_path, ["log"], ({"log": b"new"}, {}, ["log"], {})))
 
 
 def test_the_depth_and_length_of_an_output(tmp_path: Path, excess: int) -> None:
     for name in ("d/" * (63 + excess) + "f", ("n" * 199 + "/") * 10 + "f" * (48 + excess)):
-        error = deliver(tmp_path, [""], ({name: b""}, {}, [], []))
+        error = deliver(tmp_path, [""], ({name: b""}, {}, [], {}))
         assert ((tmp_path / name).exists(), "cannot be used" in str(error)) == (not excess, bool(excess))
 
 

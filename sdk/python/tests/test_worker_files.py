@@ -235,7 +235,8 @@ def test_an_untrusted_device_links_only_to_what_it_has_had(target: str) -> None:
     assert os.listdir() == ["private"]
 
 
-def test_a_change_of_an_unsent_path_is_not_lost() -> None:
+def test_a_change_of_an_unsent_path_is_not_lost(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.syspath_prepend(Path.cwd())
     write({"old": "", "full/a": "", "full/.hidden": "", "plugins/one.py": "NAME = 1"})
     Path("empty").mkdir()
     assert "cannot arrive here: old" in str(run(lambda: Path("old").unlink(missing_ok=True)))

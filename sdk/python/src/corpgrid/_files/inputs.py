@@ -32,7 +32,8 @@ class Inputs:
         self._added: frozenset[Path] = frozenset()
         """The files and folders of the project, once a call has missed one."""
         self._links: dict[Path, Path] = {}
-        self.origin = _origin_of(cwd, cwd.parent, [cwd], [])
+        origin = _origin_of(cwd, cwd, [cwd], [])
+        self.origin = origin._replace(places=[(f"{MIRROR}/{cwd.name}/", cwd), *origin.places])
         """That of the last `place`."""
 
     def _named(self, must_exist: bool) -> Iterator[Path]:

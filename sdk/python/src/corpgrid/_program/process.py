@@ -52,10 +52,13 @@ def variables(given: Collection[str]) -> dict[str, str | bool]:
         return not (name in given or is_inherited or _OF_THIS_PYTHON.fullmatch(name) or value.startswith(prefix))
 
     found = {**os.environ, "TZ": _time_zone()}
-    sent = {name: is_secret_variable(name, value) or value for name, value in sorted(found.items()) if is_sent(name, value)}
+    sent: dict[str, str | bool] = {
+        name: is_secret_variable(name, value) or value for name, value in sorted(found.items()) if is_sent(name, value)
+    }
     before, inherited, after = found.get("PATH", "").partition(_INHERITED.get("PATH") or "\0")
-    # The folders that the program has added, with NUL for the worker's own.
-    return sent | ({"PATH": f"{before}\0{after}"} if inherited and before + after and os.name == "posix" else {})
+    if inherited and before + after and os.name == "posix":
+        sent["PATH"] = f"{before}\0{after}"  # The folders that the program has added, with NUL for the worker's own.
+    return sent
 
 
 def _time_zone() -> str:

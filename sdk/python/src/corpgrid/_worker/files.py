@@ -204,7 +204,7 @@ class WorkFolder:
     def _note_open(self, event: str, args: tuple[Any, ...]) -> None:
         if event in _NEW_PATHS or event in _CHANGES:
             with contextlib.suppress(OSError, TypeError):
-                if event in _CHANGES and is_own_caller("os", "pathlib") and not os.path.lexists(args[0]):
+                if event in _CHANGES and is_own_caller("os", "pathlib", "corpgrid") and not os.path.lexists(args[0]):
                     self._note_missing(os.fsdecode(args[0]))
                 if (
                     event == "os.mkdir"
