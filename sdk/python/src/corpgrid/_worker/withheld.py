@@ -87,7 +87,9 @@ def withhold_variables(names: Collection[str]) -> None:
                 if name not in names or not is_own_caller(*_OF_VARIABLES):
                     raise
             fix = f'Use Executor(job={{"secrets": ["{name}"]}}), or if it is no secret, Executor(env={{"{name}": ...}}).'
-            return Withheld(f"The environment variable {name} looks secret, so it was not sent to the worker.", fix)
+            value = Withheld(f"The environment variable {name} looks secret, so it was not sent to the worker.", fix)
+            # `expandvars` needs a real string.
+            return value if is_own_caller("os", "collections", "_collections_abc") else refuse(value)
 
     if names:
         os.environ.__class__ = Environment
