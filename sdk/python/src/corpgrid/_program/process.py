@@ -13,6 +13,7 @@ from pathlib import Path
 from .._file_patterns import shared_pattern
 from .._worker.messages import LoggerSetting, filter_names
 from .secrets import is_secret_variable
+from .top import INHERITED
 
 _OF_THIS_PYTHON = re.compile(
     r"PATH|HOME|SHELL|(PYTEST|PYDEVD|PYCHARM|PYENV|_?CONDA|VIRTUAL_ENV|UV_|PIP_|DYLD_|XDG_|KMP_)\w*|MPLBACKEND|TZDIR|\w*SSL_CERT_(FILE|DIR)"
@@ -20,8 +21,6 @@ _OF_THIS_PYTHON = re.compile(
     r"|LANG|LANGUAGE|LC_(ALL|ADDRESS|COLLATE|CTYPE|IDENTIFICATION|MEASUREMENT|MESSAGES|MONETARY|NAME|NUMERIC|PAPER|TELEPHONE|TIME)"
 )
 """A worker has its own Python, home and locale."""
-_INHERITED = dict(os.environ)
-"""A variable that the program sets does not describe this machine, whatever its name is."""
 
 
 def loggers() -> list[logging.Logger]:
@@ -48,14 +47,14 @@ def variables(given: Collection[str]) -> dict[str, str | bool]:
 
     def is_sent(name: str, value: str) -> bool:
         is_of_machine = shared_pattern("machineVariable").search(name) or shared_pattern("machineAssignment").search(f"{name}={value}")
-        is_inherited = _INHERITED.get(name) == value and (is_of_machine or re.fullmatch(r"COLUMNS|LINES|\w+_THREADS", name))
+        is_inherited = INHERITED.get(name) == value and (is_of_machine or re.fullmatch(r"COLUMNS|LINES|\w+_THREADS", name))
         return not (name in given or is_inherited or _OF_THIS_PYTHON.fullmatch(name) or value.startswith(prefix))
 
     found = {**os.environ, "TZ": _time_zone()}
     sent: dict[str, str | bool] = {
         name: is_secret_variable(name, value) or value for name, value in sorted(found.items()) if is_sent(name, value)
     }
-    before, inherited, after = found.get("PATH", "").partition(_INHERITED.get("PATH") or "\0")
+    before, inherited, after = found.get("PATH", "").partition(INHERITED.get("PATH") or "\0")
     if inherited and before + after and os.name == "posix":
         sent["PATH"] = f"{before}\0{after}"  # The folders that the program has added, with NUL for the worker's own.
     return sent

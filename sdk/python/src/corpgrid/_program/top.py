@@ -21,6 +21,8 @@ from .._worker.module_values import ATOMS, is_user_file
 from .fingerprint import Fingerprint
 from .imports import Imported, records
 
+INHERITED = dict(os.environ)
+"""At `import corpgrid`. A variable that the program sets later does not describe this machine, whatever its name is."""
 _top: "Top | None" = None
 _take_late: Callable[[], None] | None = None
 """For a guard that could not be observed."""
