@@ -57,6 +57,7 @@ export const testDeployment: typeof Declared.testDeployment = async (first, opti
   const views = { services: grid.services, deployments };
   let advancing = Promise.resolve();
   let waiting = 0;
+  let inheritable: Declared.TestVersionOptions = {};
 
   const advance = (ms: number): Promise<void> => (advancing = advancing.then(() => host.advance(ms)));
 
@@ -73,7 +74,10 @@ export const testDeployment: typeof Declared.testDeployment = async (first, opti
     return promise;
   }
 
-  async function deploy(module: object, { retryForSeconds, skipTrial, limits }: Declared.TestVersionOptions = {}): Promise<void> {
+  async function deploy(module: object, given: Declared.TestVersionOptions = {}): Promise<void> {
+    const earlier = given.reset ? {} : inheritable;
+    const { retryForSeconds = earlier.retryForSeconds, skipTrial } = given;
+    const limits = { ...earlier.limits, ...given.limits };
     kindsOf(module as Record<string, unknown>);
     const job = {
       run: [String(modules.push(module) - 1)],
@@ -87,6 +91,7 @@ export const testDeployment: typeof Declared.testDeployment = async (first, opti
     while (stored()?.state === 'loading') await pause(host, STEP_MS);
     if (stored()?.state === 'failed')
       throw new GridError('WORKER_FAILED', `version ${stored()?.version} did not load: ${stored()?.reason}`);
+    inheritable = { ...(retryForSeconds !== undefined && { retryForSeconds }), limits };
   }
 
   async function stop(): Promise<void> {

@@ -14,7 +14,7 @@
 
 import type { Deployment, DeployOptions, EntityCalls } from './deployments/deployments.ts';
 
-export interface TestVersionOptions extends Pick<DeployOptions, 'retryForSeconds' | 'skipTrial'> {
+export interface TestVersionOptions extends Pick<DeployOptions, 'retryForSeconds' | 'skipTrial' | 'reset'> {
   /** `timeoutSeconds` is the limit of a turn, 60 by default. */
   readonly limits?: { readonly timeoutSeconds?: number };
 }
@@ -34,7 +34,7 @@ export interface TestDeployment
   advance(ms: number): Promise<void>;
   /** Loses the workers and the coordinator's memory. Open turns run again, and entities start from what they have saved. */
   restart(): Promise<void>;
-  /** Adds a version. @throws GridError WORKER_FAILED if it fails its trial, which leaves the earlier version running */
+  /** Adds a version, which inherits the current one's options. @throws GridError WORKER_FAILED if it fails its trial, which leaves the earlier version running */
   deploy(module: object, options?: TestVersionOptions): Promise<void>;
   close(): Promise<void>;
 }

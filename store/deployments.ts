@@ -24,6 +24,8 @@ export interface VersionRow {
   readonly skipTrial?: boolean;
   /** What the client was given, for the next version to inherit. */
   readonly options?: Readonly<Record<string, unknown>>;
+  /** Who has chosen those options, if a rollback has copied them. */
+  readonly optionsBy?: string;
   readonly createdAt: number;
   readonly createdBy: string;
   /** The person to whom the deployment belongs. Default: `createdBy`. */
@@ -101,15 +103,18 @@ export const turnOf = ({ turn, number }: MessageRow): string => turn ?? String(n
 export interface CallRow {
   /** A hash of the entity and the key. */
   readonly key: string;
-  /** A hash of a call's message and payload, or of an ask's entity and message. */
+  /** A hash of a call's message and payload, or of an ask's kind and message. Empty for a step. */
   readonly digest: string;
   readonly outcome: Outcome;
   readonly at: number;
   /** The turn that made the ask or the step. */
   readonly turn: string | null;
-  /** The payload and the reply of an ask, as text for people. */
+  /** An ask with its payload and reply, or the name of a step, as text for people. */
   readonly summary: string | null;
 }
+
+/** The id of an asked entity's turn is `ROOT/KEY`. The root is the turn of the message or call that led to it, and whose retry repeats it. */
+export const rootTurnOf = (turn: string): string => turn.split('/', 1).join('');
 
 export interface RecordedAsk extends Pick<CallRow, 'key' | 'digest'> {
   readonly turn: string;
@@ -198,10 +203,13 @@ export interface DeploymentMethods {
     keys: readonly string[],
     apiKeys: readonly string[],
   ): Promise<{ readonly calls: readonly Omit<CallRow, 'turn' | 'summary'>[]; readonly revoked: readonly string[] }>;
-  /** The stored asks of these turns, in the order of their keys. */
+  /** The stored asks and steps of these turns, in the order of their keys. */
   recordedAsks(owner: Ownership, turns: readonly string[]): Promise<readonly RecordedAsk[]>;
-  /** Deletes at most `limit` calls from before this time, and returns their number. Those of a stored message's turn stay. */
-  pruneCalls(deployment: string, before: number, limit: number): Promise<number>;
+  /**
+   * Deletes at most `limit` calls from before this time, and returns their number. Asks and steps stay if their root turn is that of a
+   * stored message, or is in `openRoots`.
+   */
+  pruneCalls(deployment: string, before: number, limit: number, openRoots: readonly string[]): Promise<number>;
   /** The coordinator that owns the deployment passes an `Ownership`. */
   deploymentMessages(of: Ownership | string, query: MessageQuery): Promise<readonly MessageRow[]>;
 

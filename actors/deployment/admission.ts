@@ -1,11 +1,12 @@
-import type { EntityKind, Outcome } from '#contract/deployments/turns.ts';
+import type { EntityKind, Outcome, Turn } from '#contract/deployments/turns.ts';
 import type { ErrorCode } from '#runtime/errors.ts';
 import { sha256 } from '#runtime/identity/digest.ts';
-import { currentVersion, type EntityName, type RecordedAsk, UNTRIED } from '#store/deployments.ts';
+import { currentVersion, type EntityName, type RecordedAsk, rootTurnOf, UNTRIED } from '#store/deployments.ts';
 
+import { defectOfPayload, withSortedKeys } from './call-formats.ts';
 import type { DeploymentParts } from './deployment-parts.ts';
 import type { CallResult, ClientCall } from './deployment.protocol.ts';
-import { changedAsk, REPEAT_WAIT_MS, summaryOfAsk, type TurnRun, unrepeatedAsk } from './earlier-asks.ts';
+import { changedAsk, skippedReason, summaryOfAsk, type TurnRun, unrepeatedAsk } from './earlier-asks.ts';
 import { type ActiveEntity, type Message, nameOf } from './mailboxes.ts';
 
 /** A call of a client, or an ask that an entity sends during its turn. */
@@ -13,8 +14,8 @@ export interface IncomingCall extends ClientCall {
   readonly to: EntityName;
   /** `run` is set if the ask's key follows from its payload. */
   readonly from: { readonly entity: ActiveEntity; readonly message: Message; readonly run: TurnRun | null } | null;
-  /** Until when a retried turn's ask with a new payload waits. Monotonic, ms. */
-  readonly heldUntil?: number;
+  /** An earlier round has held it back. */
+  readonly isHeld?: true;
   /** Shared by the calls of one request. A restart loses a call that is not stored, so a later one must not be stored either. */
   readonly request: { hasUnstored: boolean; readonly keyId?: string | undefined };
   readonly answer: (result: CallResult) => void;
@@ -28,6 +29,13 @@ interface Pending {
   readonly answers: IncomingCall['answer'][];
 }
 
+interface Identity {
+  readonly key: string | null;
+  readonly digest: string;
+  /** The store has the ask's `failureKeyOf`. */
+  readonly hasFailed: boolean;
+}
+
 const EMPTY_REPLY: Outcome = { type: 'reply', value: '' };
 
 export const hashOf = (...parts: readonly string[]): string =>
@@ -37,14 +45,20 @@ const rejected = (code: ErrorCode, message: string): CallResult => ({ type: 'rej
 /** The `turnId` of a client's call with this idempotency key. */
 export const turnIdOf = (deployment: string, to: EntityName, key: string): string => hashOf(deployment, nameOf(to), '', key);
 
-/** The stored key of an ask whose key follows from its payload. */
+/** The stored key of a step, or of an ask whose key follows from its payload. */
 export const askKeyOf = (deployment: string, { turnId }: Message, key: string): string => hashOf(deployment, turnId, 'ask', key);
 
-/** What a call with a known key must match. */
-function digestOf({ from, to, message, payload, payloadDigest = payload, key }: IncomingCall): string {
-  if (from === null) return key === null ? '' : hashOf(message, payloadDigest);
-  return from.run === null ? '' : hashOf(nameOf(to), message);
+/** The key of a row which notes that an ask has failed without a stored outcome. A retry may send that ask again at once. */
+const failureKeyOf = (key: string): string => `${key}!`;
+
+/** What a client's call with a known key must match, or what the asks share that a retry could confuse. */
+function digestOf({ from, to, message, payload, payloadDigest, key }: IncomingCall): string {
+  if (from === null) return key === null ? '' : hashOf(message, payloadDigest ?? withSortedKeys(payload));
+  return from.run === null ? '' : hashOf(to.kind, message);
 }
+
+/** The digest of a call that 0.5.0 has stored. */
+const storedDigestOf = ({ message, payload }: IncomingCall): string => hashOf(message, payload);
 
 /** A kind is named by its protocol, or by an export. */
 export function kindOf(kinds: readonly EntityKind[], name: string): EntityKind | undefined {
@@ -77,8 +91,15 @@ export class CallAdmission {
       from.run.asked.add(askKey);
       return { arrival, key: askKey };
     });
-    await this.#readEarlierAsks(this.#arrivals.splice(0));
-    const unknown = arrivals.flatMap(({ key }) => (key === null || this.#pending.has(key) ? [] : key));
+    const senders = this.#arrivals
+      .splice(0)
+      .flatMap(({ from }) => (from?.run && !from.run.earlier ? { turnId: from.message.turnId, run: from.run } : []));
+    const earlier = await this.#earlierAsks(senders);
+    for (const { turnId, run } of senders) run.earlier = earlier.get(turnId) ?? [];
+    const unknown = arrivals.flatMap(({ arrival, key }) => {
+      if (key === null || this.#pending.has(key)) return [];
+      return arrival.from?.run ? [key, failureKeyOf(key)] : key;
+    });
     const apiKeys = [...new Set(arrivals.flatMap(({ arrival }) => arrival.request.keyId ?? []))];
     const found = unknown.length + apiKeys.length === 0 ? null : await args.services.store.findCalls(changes.owner, unknown, apiKeys);
     const stored = new Map(found?.calls.map((row) => [row.key, row]));
@@ -87,49 +108,74 @@ export class CallAdmission {
     const full = new Set<string>();
     /** The entities for which each run has an ask that waits. */
     const held = new Map<TurnRun, Set<string>>();
+    const repeated: (readonly [at: number, answer: () => void])[] = [];
     for (const { arrival, key } of arrivals) {
+      // The worker has withdrawn the ask.
+      if (arrival.isHeld && arrival.from?.run?.held.delete(arrival.key ?? '') !== true) continue;
       const digest = digestOf(arrival);
       const known = key === null ? undefined : (this.#pending.get(key) ?? stored.get(key));
       if (revoked.has(arrival.request.keyId)) arrival.answer(rejected('UNAUTHENTICATED', 'the key is unknown or revoked'));
       else if (known === undefined) {
-        if (!this.#holdsBack(arrival, digest, held)) this.#enqueue(arrival, key, digest, full);
-      } else if (known.digest !== digest)
+        const hasFailed = key !== null && stored.has(failureKeyOf(key));
+        if (!this.#holdsBack(arrival, hasFailed ? null : digest, held)) this.#enqueue(arrival, { key, digest, hasFailed }, full);
+      } else if (arrival.from === null && known.digest !== digest && known.digest !== storedDigestOf(arrival))
         arrival.answer(rejected('CONFLICT', 'this idempotency key was used for another message or payload'));
-      else if ('outcome' in known) arrival.answer(known.outcome);
+      else if ('outcome' in known) repeated.push([known.at, () => arrival.answer(known.outcome)]);
       else {
         arrival.request.hasUnstored ||= !known.isStored;
         known.answers.push(...this.#registerWaiter(arrival));
       }
     }
+    // In their first order, so that a race in a retried turn has the same winner.
+    for (const [, answer] of repeated.sort(([a], [b]) => a - b)) answer();
   }
 
-  async #readEarlierAsks(arrivals: readonly IncomingCall[]): Promise<void> {
-    const { args, changes } = this.#parts;
-    const runs = new Map(
-      arrivals.flatMap(({ from }) => (from?.run && !from.run.earlier ? [[from.message.turnId, from.run] as const] : [])),
+  /** The entities with an ended turn that has left out an ask or a step of an earlier run, and the reasons. */
+  async withSkipped(
+    reported: readonly { readonly entity: ActiveEntity; readonly turns: readonly Turn[] }[],
+  ): Promise<Map<ActiveEntity, string>> {
+    const ended = reported.flatMap(({ entity, turns }) =>
+      turns.flatMap(({ outcome, reused = [], withdrawn }, n) => {
+        const message = entity.queue[n];
+        const commits = outcome.type === 'reply' || outcome.type === 'refusal';
+        return commits && !withdrawn && message && (message.run ? !message.run.hasWithdrawn : message.isRetry)
+          ? { entity, message, reused }
+          : [];
+      }),
     );
-    if (runs.size === 0) return;
-    const stored = await args.services.store.recordedAsks(changes.owner, [...runs.keys()]);
-    const asks = Map.groupBy([...stored, ...this.#pending.values().flatMap(({ ask }) => (ask ? [ask] : []))], ({ turn }) => turn);
-    for (const [turnId, run] of runs) run.earlier = asks.get(turnId) ?? [];
+    const earlier = await this.#earlierAsks(ended.flatMap(({ message }) => (message.run?.earlier ? [] : message)));
+    const reasons = ended.flatMap(({ entity, message, reused }) => {
+      const repeated = new Set([...(message.run?.asked ?? []), ...reused.map((key) => askKeyOf(this.#parts.args.id, message, key))]);
+      const skipped = (message.run?.earlier ?? earlier.get(message.turnId))?.find(({ key }) => !repeated.has(key));
+      return skipped === undefined ? [] : [[entity, skippedReason(skipped)] as const];
+    });
+    return new Map(reasons);
   }
 
-  /** Whether a new ask is not admitted: it waits for the next round, is refused as a changed one, or its run has ended while it waited. */
-  #holdsBack(arrival: IncomingCall, digest: string, held: Map<TurnRun, Set<string>>): boolean {
-    const { from, to, message, payload } = arrival;
+  /** The stored and the admitted asks and the stored steps of these turns, by their ids. */
+  async #earlierAsks(messages: readonly Pick<Message, 'turnId'>[]): Promise<Map<string, RecordedAsk[]>> {
+    const { args, changes } = this.#parts;
+    if (messages.length === 0) return new Map();
+    const stored = await args.services.store.recordedAsks(changes.owner, [...new Set(messages.map(({ turnId }) => turnId))]);
+    return Map.groupBy([...stored, ...this.#pending.values().flatMap(({ ask }) => (ask ? [ask] : []))], ({ turn }) => turn);
+  }
+
+  /**
+   * Whether an ask is not admitted: it waits for the next round, or its run has ended while it waited.
+   *
+   * @param digest null if an earlier run has sent the same ask
+   */
+  #holdsBack(arrival: IncomingCall, digest: string | null, held: Map<TurnRun, Set<string>>): boolean {
+    const { from, to } = arrival;
     if (!from?.run) return false;
     if (from.entity.queue[0]?.run !== from.run) return true;
-    // Only a later report shows that the run has not repeated an ask. Its worker may be waiting for a slot.
-    const { reportedAt } = from.run;
-    const { heldUntil = reportedAt + REPEAT_WAIT_MS } = arrival;
-    const unrepeated = unrepeatedAsk(from.run, digest);
+    const unrepeated = digest === null ? undefined : unrepeatedAsk(from.run, digest);
     // An ask must not overtake one that waits.
     if (unrepeated === undefined && held.get(from.run)?.has(nameOf(to)) !== true) return false;
-    if (unrepeated !== undefined && reportedAt >= heldUntil) arrival.answer(changedAsk(nameOf(to), message, payload, unrepeated));
-    else {
-      held.set(from.run, (held.get(from.run) ?? new Set<string>()).add(nameOf(to)));
-      this.#arrivals.push({ ...arrival, heldUntil });
-    }
+    held.set(from.run, (held.get(from.run) ?? new Set<string>()).add(nameOf(to)));
+    from.run.held.set(arrival.key ?? '', unrepeated === undefined ? null : changedAsk(arrival, unrepeated));
+    from.run.hasNewHeld ||= !arrival.isHeld;
+    this.#arrivals.push({ ...arrival, isHeld: true });
     return true;
   }
 
@@ -151,7 +197,7 @@ export class CallAdmission {
     return cycle === null ? [answered] : [];
   }
 
-  #enqueue(arrival: IncomingCall, key: string | null, digest: string, full: Set<string>): void {
+  #enqueue(arrival: IncomingCall, { key, digest, hasFailed }: Identity, full: Set<string>): void {
     const { changes, mailboxes, context } = this.#parts;
     const { to, from, message, payload, isExact, request, answer } = arrival;
     const kind = this.#kindOf(arrival);
@@ -160,30 +206,48 @@ export class CallAdmission {
       const names = [...(kind?.asks ?? []), ...(kind?.tells ?? [])].join(', ').slice(0, 1_000);
       return answer(rejected('NOT_FOUND', `${to.kind} has no message ${message}; it has: ${names || 'none'}`));
     }
+    const defect = from === null ? defectOfPayload(payload) : null;
+    if (defect !== null) return answer(defect);
+    const turn = from?.message.turnId ?? null;
+    const noteFailure = (): void => {
+      if (key !== null && from?.run && !hasFailed)
+        changes.recordCall({ key: failureKeyOf(key), digest, outcome: EMPTY_REPLY, at: context.clock.wall(), turn, summary: null });
+    };
     const hasMailboxRoom = (mailboxes.find(to)?.queue.length ?? 0) < kind.mailbox;
     // Clients may fill only half of the deployment's limits, which leaves room for the messages that entities send.
     if (!hasMailboxRoom || full.has(nameOf(to)) || !mailboxes.hasRoom(from === null ? 0.5 : 1, 1, payload.length)) {
       full.add(nameOf(to));
+      noteFailure();
       return answer(rejected('BUSY', hasMailboxRoom ? 'the mailboxes of the deployment are full' : `the mailbox of ${nameOf(to)} is full`));
     }
     const answers = this.#registerWaiter(arrival);
-    if (answers.length === 0) return;
+    if (answers.length === 0) return noteFailure();
     request.hasUnstored ||= isAsk;
-    const turn = from?.message.turnId ?? null;
-    const ask = from?.run && key !== null ? { key, digest, turn: from.message.turnId, summary: summaryOfAsk(payload) } : null;
+    const ask = from?.run && key !== null ? { key, digest, turn: from.message.turnId, summary: summaryOfAsk(arrival) } : null;
     if (key !== null) this.#pending.set(key, { digest, isStored: !request.hasUnstored, ask, answers });
     const settle = (outcome: Outcome): void => {
       // A turn that is tried again may also try its crashed asks again. A bad payload does not use up its key.
       if (key !== null && outcome.type !== 'invalid' && (from === null || outcome.type !== 'crash'))
-        changes.recordCall({ key, digest, outcome, at: context.clock.wall(), turn, summary: ask && summaryOfAsk(payload, outcome) });
+        changes.recordCall({ key, digest, outcome, at: context.clock.wall(), turn, summary: ask && summaryOfAsk(arrival, outcome) });
+      else noteFailure();
       changes.afterCommit(() => {
         if (key !== null) this.#pending.delete(key);
         for (const one of answers) one(outcome);
       });
     };
     if (request.hasUnstored) {
-      const turnId = key ?? `${changes.owner.stamp} ${(this.#callsWithoutKey += 1)}`;
-      return mailboxes.push(to, { name: message, payload, asJson: from === null, isExact, turnId, row: null, settle });
+      const own = key ?? `${changes.owner.stamp} ${(this.#callsWithoutKey += 1)}`;
+      const turnId = from?.run ? `${rootTurnOf(from.message.turnId)}/${own}` : own;
+      return mailboxes.push(to, {
+        name: message,
+        payload,
+        asJson: from === null,
+        isExact,
+        turnId,
+        row: null,
+        settle,
+        isRetry: from?.message.isRetry === true,
+      });
     }
     mailboxes.pushStored(changes.add({ ...UNTRIED, kind: to.kind, id: to.id, message, payload }));
     settle(EMPTY_REPLY);

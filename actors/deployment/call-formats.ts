@@ -2,10 +2,13 @@ import type { Call, CallOutcomes } from '#contract/api/deployments.ts';
 import { sizeText } from '#contract/data/size-text.ts';
 import { INEXACT_NUMBER, inexactNumberIn } from '#contract/deployments/inexact-number.ts';
 import { MAX_VALUE_BYTES } from '#contract/deployments/limits.ts';
+import type { Outcome } from '#contract/deployments/turns.ts';
+import { parseJson } from '#contract/json-value.ts';
 import { GridError } from '#runtime/errors.ts';
+import { canonicalJson } from '#runtime/identity/canonical.ts';
 import type { EntityName } from '#store/deployments.ts';
 
-import { jsonOf } from './clone-json.ts';
+import { checkClone, jsonOf } from './clone-json.ts';
 import type { CallResult, ClientCall } from './deployment.protocol.ts';
 import { nameOf } from './mailboxes.ts';
 
@@ -23,6 +26,27 @@ export function clientCallOf({ message, payload, encoded, key }: Call): ClientCa
     throw new GridError('TOO_LARGE', limit, { path: 'payload', fix: 'send it in parts' });
   }
   return { message, payload: text, key: key ?? null, ...(encoded && !encoded.asJson && { isExact: true, payloadDigest: encoded.digest }) };
+}
+
+/** Why no worker may decode this payload of a client; null if one may. */
+export function defectOfPayload(text: string): Outcome | null {
+  try {
+    if (text.startsWith('~')) checkClone(text, 'payload');
+    else if (text !== '' && parseJson(text) === undefined) return { type: 'invalid', message: 'is damaged', path: 'payload' };
+    return null;
+  } catch (error) {
+    if (!(error instanceof GridError)) throw error;
+    return { type: 'invalid', message: error.message, path: error.path ?? 'payload' };
+  }
+}
+
+/** The same text for JSON payloads that differ only in the order of their keys. */
+export function withSortedKeys(text: string): string {
+  try {
+    return text.includes('{') ? canonicalJson(JSON.parse(text)) : text;
+  } catch {
+    return text;
+  }
 }
 
 /** @throws GridError CONFLICT if the SDK has made the call before, and JSON cannot hold its reply */

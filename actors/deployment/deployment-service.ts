@@ -14,7 +14,7 @@ import { objectsOfSpec } from '#contract/jobs/spec-objects.ts';
 import type { Clock } from '#runtime/actor/host.ts';
 import { GridError, isListed } from '#runtime/errors.ts';
 import { sha256Hex } from '#runtime/identity/digest.ts';
-import { currentVersion, deploymentOwner, type EntityName, type ListedDeployment } from '#store/deployments.ts';
+import { currentVersion, deploymentOwner, type EntityName, type ListedDeployment, type VersionRow } from '#store/deployments.ts';
 import { partitionOf } from '#store/rules/partition.ts';
 
 import { kindOf } from './admission.ts';
@@ -106,7 +106,8 @@ export class DeploymentService {
   }
 
   /** Resolves when the version is stored. A worker loads the version afterwards. */
-  async deploy(of: DeploymentName, version: NewVersion, by: Submitter, copyOf?: number): Promise<DeploymentSummary> {
+  async deploy(of: DeploymentName, version: NewVersion, by: Submitter, copied?: VersionRow): Promise<DeploymentSummary> {
+    const copyOf = copied?.version;
     const { id, anyPool, retryForSeconds, skipTrial, options: inheritable } = version;
     const { byAdmin: wasByAdmin, ...unmarked }: JobSpec = version.spec;
     // A rollback (`copyOf`) counts as an admin's version only if the original did too.
@@ -143,6 +144,7 @@ export class DeploymentService {
       ...(retryForSeconds !== undefined && { retryForSeconds }),
       ...(skipTrial && { skipTrial }),
       ...(inheritable && { options: inheritable }),
+      ...(copied && { optionsBy: copied.optionsBy ?? copied.createdBy }),
     };
     await this.routes(deployment).deploy({ ...order, ...options }, ASK);
     return summaryOf(await this.find(of), by);
@@ -160,7 +162,7 @@ export class DeploymentService {
     const earlier = version === undefined ? loaded[1] : loaded.find((one) => one.version === version);
     if (earlier !== undefined) {
       const copy = { id, spec: withLimits(earlier.spec, limitsOf(row.versions ?? [])), retryForSeconds: earlier.retryForSeconds };
-      return this.deploy(of, { ...copy, options: earlier.options }, by, earlier.version);
+      return this.deploy(of, { ...copy, options: earlier.options }, by, earlier);
     }
     const lacks = version === undefined ? 'earlier version' : `version ${version}`;
     throw new GridError('CONFLICT', `cannot roll back ${of.name}: it has no ${lacks} that loaded successfully`, {
@@ -173,12 +175,10 @@ export class DeploymentService {
     const row = await this.find(of);
     const from = currentVersion(row) ?? row.versions?.[0];
     if (from === undefined) throw missing(of);
-    // A rollback copies the options of someone who may be another person.
-    const author = from.copyOf === undefined ? from : row.versions?.find(({ version, copyOf }) => version === from.copyOf && !copyOf);
     return {
       version: from.version,
       options: from.options ?? {},
-      isOwn: author !== undefined && personName(author.createdBy) === personName(by.name),
+      isOwn: personName(from.optionsBy ?? from.createdBy) === personName(by.name),
     };
   }
 

@@ -226,10 +226,10 @@ class Deployment {
 
   /** Reading the timers again also notices a failover that no outage has announced. */
   #upkeep(): void {
-    const { args, changes, context, wake } = this.#parts;
+    const { args, changes, context, mailboxes, wake } = this.#parts;
     const prune = async (): Promise<void> => {
       const before = (args.services.retentionTime?.() ?? context.clock.wall()) - KEEP_KEY_MS;
-      while ((await args.services.store.pruneCalls(args.id, before, KEYS_PRUNED_AT_ONCE)) === KEYS_PRUNED_AT_ONCE);
+      while ((await args.services.store.pruneCalls(args.id, before, KEYS_PRUNED_AT_ONCE, mailboxes.openRoots)) === KEYS_PRUNED_AT_ONCE);
     };
     context.pipe(prune(), (result) => {
       if (!result.ok) args.services.log.warn({ deployment: args.id, error: result.error }, 'old idempotency keys could not be deleted');

@@ -70,7 +70,7 @@ export interface RetryPosition {
 
 export type VersionOrder = Pick<
   VersionRow,
-  'id' | 'spec' | 'copyOf' | 'retryForSeconds' | 'skipTrial' | 'options' | 'createdBy' | 'owner' | 'keyId'
+  'id' | 'spec' | 'copyOf' | 'retryForSeconds' | 'skipTrial' | 'options' | 'optionsBy' | 'createdBy' | 'owner' | 'keyId'
 >;
 
 /** Asks that change something are answered after their commit. */

@@ -1,47 +1,64 @@
 import type { Outcome } from '#contract/deployments/turns.ts';
-import type { RecordedAsk } from '#store/deployments.ts';
+import type { EntityName, RecordedAsk } from '#store/deployments.ts';
 import { storableText } from '#store/rules/storable-text.ts';
 
 import { shownPayload } from './shown-payload.ts';
 
 /**
- * A turn that runs again must repeat the asks of its earlier runs. Their keys follow from their payloads, so their order does not matter.
- * An ask with a new payload is delivered only when the run has repeated all earlier asks of that entity and message. Otherwise it may be
- * one of those with a changed payload, which would take effect twice.
+ * A turn that runs again must repeat the asks and steps of its earlier runs, because they have taken effect. Otherwise it cannot commit.
+ * The key of an ask follows from its entity and payload, so their order does not matter.
+ *
+ * A new ask may be an earlier one with a changed id or payload, which would take effect twice. So the coordinator holds it until the run has
+ * repeated all earlier asks of that kind and message. Only the worker knows when that cannot happen any more, and then withdraws the ask.
  */
 
-/** An ask with a new payload waits this long for concurrent code of its turn to repeat the earlier asks. */
-export const REPEAT_WAIT_MS = 2_000;
 const SHOWN_LENGTH = 500;
 
 /** One run of a turn, from the first report in which it is open until its worker gives it up. */
 export interface TurnRun {
-  /** The stored keys of its asks so far. */
+  /** The stored keys of its asks and steps so far. */
   readonly asked: Set<string>;
-  /** When its last report arrived. Monotonic, ms. */
-  reportedAt: number;
-  /** The asks that were stored or admitted before its first one. */
+  /** Its asks that are not admitted yet, by the worker's keys, as in `Step.held`. */
+  readonly held: Map<string, Outcome | null>;
+  /** The worker does not know all of them. */
+  hasNewHeld: boolean;
+  /** Its handler has got `ASK_CHANGED`, and so knows that it differs from an earlier run. */
+  hasWithdrawn?: true;
+  /** The asks and steps that were stored or admitted before its first one. */
   earlier?: readonly RecordedAsk[];
+}
+
+interface Ask {
+  readonly to: EntityName;
+  readonly message: string;
+  readonly payload: string;
 }
 
 const shown = (value: string): string => storableText(shownPayload(value).slice(0, SHOWN_LENGTH)) || 'undefined';
 
-export function summaryOfAsk(payload: string, outcome?: Outcome): string {
-  if (outcome === undefined) return `${shown(payload)}, which has no reply yet`;
-  if (outcome.type !== 'reply') return `${shown(payload)}, which was refused`;
-  return `${shown(payload)}, which ${outcome.value.startsWith('~') ? 'has a reply' : `has the reply ${shown(outcome.value)}`}`;
+export function summaryOfAsk({ to, message, payload }: Ask, outcome?: Outcome): string {
+  const sent = `${to.kind}/${to.id} '${message}' with ${shown(payload)}`;
+  if (outcome === undefined) return `${sent}, which has no reply yet`;
+  if (outcome.type !== 'reply') return `${sent}, which was refused`;
+  return `${sent}, which ${outcome.value.startsWith('~') ? 'has a reply' : `has the reply ${shown(outcome.value)}`}`;
 }
 
-/** An earlier ask that the run has not repeated. `digest` stands for its entity and message. */
+/** An earlier ask that the run has not repeated. `digest` stands for its kind and message. */
 export function unrepeatedAsk({ asked, earlier = [] }: TurnRun, digest: string): RecordedAsk | undefined {
   return earlier.find((ask) => ask.digest === digest && !asked.has(ask.key));
 }
 
-export function changedAsk(target: string, message: string, payload: string, { summary }: RecordedAsk): Outcome {
+export function changedAsk({ to, message, payload }: Ask, { summary }: RecordedAsk): Outcome {
   return {
     type: 'refusal',
     code: 'ASK_CHANGED',
-    message: `the retried turn asks ${target} '${message}' with ${shown(payload)}, but an earlier try sent ${summary}; the new ask was not delivered`,
-    fix: 'compute what an ask depends on in `entity.once` if it differs between tries or is slow, such as times, random ids and quotes',
+    message: `the retried turn asks ${to.kind}/${to.id} '${message}' with ${shown(payload)}, but an earlier try asked ${summary}; the new ask was not delivered`,
+    fix: 'compute what an ask depends on in `entity.once` if it differs between tries, such as times, random ids, quotes and the order of keys',
   };
+}
+
+/** Why a run cannot commit that has not repeated this ask or step. */
+export function skippedReason({ digest, summary }: RecordedAsk): string {
+  const fix = 'make each decision in `entity.once`, and end a turn that has compensated a failure without throwing it';
+  return `the retried turn has left out ${digest === '' ? 'the step' : 'the ask of'} ${summary}, although it took effect in an earlier try: ${fix}`;
 }

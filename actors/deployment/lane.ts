@@ -89,15 +89,24 @@ export class WorkerLane {
     const budget = { length: MAX_BATCH_LENGTH };
     const chosen = this.#choose(candidates, running);
     const isAlone = chosen[0]?.isSuspect === true;
-    const due = [...(isAlone ? [] : this.open)].filter(([{ queue }, { waits, reportedAt }]) => {
-      return !waits || now - reportedAt >= POLL_MS || (queue[0]?.answers.length ?? 0) > (queue[0]?.sentAnswers ?? 0);
-    });
+    const due = [...(isAlone ? [] : this.open)].filter(
+      ([
+        {
+          queue: [message],
+        },
+        { waits, reportedAt },
+      ]) => {
+        const hasNews = message !== undefined && (message.answers.length > message.sentAnswers || message.run?.hasNewHeld === true);
+        return !waits || now - reportedAt >= POLL_MS || hasNews;
+      },
+    );
     const steps = due.map(([entity, { tag }]): Step => ({
       kind: entity.kind,
       id: entity.id,
       tag,
       messages: [],
       answers: answersOf(entity, budget),
+      ...heldOf(entity, budget),
     }));
     const sent = due.map(([entity]) => entity);
     const cold = chosen.filter(({ name }) => !this.warm.has(name));
@@ -156,6 +165,7 @@ export class WorkerLane {
     });
     const overTimerLimit = await withTooManyTimers(this.#parts, reported);
     const tooLarge = await beyondSizeLimits(this.#parts, reported);
+    const diverged = await this.#turns.withSkipped(reported);
     this.wasReplaced = worker !== this.#worker;
     if (this.wasReplaced) this.warm.clear();
     this.#worker = worker;
@@ -164,7 +174,7 @@ export class WorkerLane {
       const step = steps[n];
       if (entity === null) continue;
       if (typeof step === 'object') {
-        this.#progressed(entity, step, overTimerLimit.has(entity) ? TOO_MANY_TIMERS : tooLarge.get(entity));
+        this.#progressed(entity, step, overTimerLimit.has(entity) ? TOO_MANY_TIMERS : (tooLarge.get(entity) ?? diverged.get(entity)));
         continue;
       }
       const { readyAt } = entity;
@@ -247,6 +257,14 @@ function messagesOf({ queue, isSuspect, runsToEnd }: ActiveEntity, budget: { len
     budget.length -= payload.length + name.length + turnId.length + MESSAGE_OVERHEAD_LENGTH;
   }
   return messages;
+}
+
+function heldOf({ queue: [message] }: ActiveEntity, budget: { length: number }): Pick<Step, 'held'> {
+  if (!message?.run || budget.length <= 0) return {};
+  const held = [...message.run.held];
+  message.run.hasNewHeld = false;
+  budget.length -= JSON.stringify(held).length;
+  return held.length === 0 ? {} : { held };
 }
 
 function answersOf({ queue: [message] }: ActiveEntity, budget: { length: number }): Step['answers'] {

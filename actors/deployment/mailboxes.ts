@@ -2,7 +2,7 @@ import type { Delivery, Outcome } from '#contract/deployments/turns.ts';
 import { MIB } from '#contract/primitives.ts';
 import type { Clock } from '#runtime/actor/host.ts';
 import { AskGraph } from '#runtime/cluster/ask-graph.ts';
-import { type EntityName, type MessageRow, turnOf } from '#store/deployments.ts';
+import { type EntityName, type MessageRow, rootTurnOf, turnOf } from '#store/deployments.ts';
 
 import type { TurnRun } from './earlier-asks.ts';
 
@@ -30,6 +30,10 @@ export interface Message extends Delivery {
   answers: (readonly [key: string, outcome: Outcome])[];
   sentAnswers: number;
   run: TurnRun | null;
+  /** An earlier run of its turn may have recorded asks or steps. */
+  isRetry: boolean;
+  /** A run of its turn has the result of a step. */
+  hasSteps?: true;
 }
 
 /** Queues an answer for the worker that has the message's turn. */
@@ -72,6 +76,11 @@ export class Mailboxes {
     this.#clock = clock;
   }
 
+  /** The root turns of the asks that wait here, which the store does not know. */
+  get openRoots(): string[] {
+    return [...this.#active.values()].flatMap(({ queue }) => queue.flatMap(({ row, turnId }) => (row === null ? rootTurnOf(turnId) : [])));
+  }
+
   find(entity: EntityName): ActiveEntity | undefined {
     return this.#active.get(nameOf(entity));
   }
@@ -97,8 +106,8 @@ export class Mailboxes {
     this.#bytes += message.payload.length;
   }
 
-  pushStored(row: MessageRow): void {
-    this.push(row, { name: row.message, payload: row.payload, asJson: false, turnId: turnOf(row), row, settle: null });
+  pushStored(row: MessageRow, isRetry = row.crashes > 0): void {
+    this.push(row, { name: row.message, payload: row.payload, asJson: false, turnId: turnOf(row), row, settle: null, isRetry });
   }
 
   take(entity: ActiveEntity, at: number): void {
@@ -110,7 +119,7 @@ export class Mailboxes {
   /** No worker has the entity any more. */
   release(entity: ActiveEntity): void {
     entity.inFlight = 0;
-    if (entity.queue[0]) entity.queue[0].run = null;
+    if (entity.queue[0]?.run) Object.assign(entity.queue[0], { run: null, isRetry: true });
     entity.readyAt = this.#clock.now();
     this.asks.remove(entity.name);
     this.ready.delete(entity);

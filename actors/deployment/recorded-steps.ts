@@ -1,23 +1,34 @@
-import { stepKey } from '#contract/deployments/limits.ts';
+import { storedKey } from '#contract/deployments/limits.ts';
 import type { Outcome, StepRequest } from '#contract/deployments/turns.ts';
+import { rootTurnOf } from '#store/deployments.ts';
 
-import { hashOf } from './admission.ts';
+import { askKeyOf } from './admission.ts';
 import type { DeploymentParts } from './deployment-parts.ts';
 import { addAnswer, type Message } from './mailboxes.ts';
 
 const NO_RESULT: Outcome = { type: 'refusal', code: 'NO_RESULT', message: '' };
 
-/** Looks up and stores the results of `entity.once`. A worker gets the answer after the commit, so a turn continues only with a stored result. */
+/** A stored failure has a turn id of its own, so that it can be deleted alone. */
+const failureTurnOf = ({ turnId }: Message, rowKey: string): string => `${rootTurnOf(turnId)}/${rowKey}!`;
+
+/** Looks up and stores the results of `entity.once`, and the failures that a turn has handled. A worker gets the answer after the commit, so a turn continues only with a stored result. */
 export class RecordedSteps {
   readonly #parts: DeploymentParts;
-  readonly #requests: (StepRequest & { readonly message: Message; readonly key: string })[] = [];
+  readonly #requests: (StepRequest & { readonly message: Message; readonly rowKey: string })[] = [];
 
   constructor(parts: DeploymentParts) {
     this.#parts = parts;
   }
 
   request(message: Message, step: StepRequest): void {
-    this.#requests.push({ ...step, message, key: hashOf(this.#parts.args.id, message.turnId, 'step', step.name) });
+    const rowKey = askKeyOf(this.#parts.args.id, message, step.key);
+    message.run?.asked.add(rowKey);
+    this.#requests.push({ ...step, message, rowKey });
+  }
+
+  /** Deletes a stored failure. */
+  forget(message: Message, key: string): void {
+    this.#parts.changes.endTurn(failureTurnOf(message, askKeyOf(this.#parts.args.id, message, key)));
   }
 
   /** Call it in the round of the requests, before its commit. */
@@ -25,20 +36,25 @@ export class RecordedSteps {
     const { args, changes, context } = this.#parts;
     const requests = this.#requests.splice(0);
     if (requests.length === 0) return;
-    const { calls } = await args.services.store.findCalls(changes.owner, [...new Set(requests.map(({ key }) => key))], []);
+    const { calls } = await args.services.store.findCalls(changes.owner, [...new Set(requests.map(({ rowKey }) => rowKey))], []);
     const results = new Map(calls.map(({ key, outcome }) => [key, outcome]));
-    for (const { message, name, value, key } of requests) {
-      if (value !== undefined && !results.has(key)) {
-        const outcome = { type: 'reply', value } as const;
-        results.set(key, outcome);
-        changes.recordCall({ key, digest: '', outcome, at: context.clock.wall(), turn: message.turnId, summary: null });
+    // A retry gets stored results in the order in which their steps have ended, so that its concurrent branches continue in that order.
+    const times = new Map(calls.map(({ key, at }) => [key, at]));
+    requests.sort((a, b) => (times.get(a.rowKey) ?? Number.MAX_VALUE) - (times.get(b.rowKey) ?? Number.MAX_VALUE));
+    for (const { message, key, step, outcome: given, ofStart, rowKey } of requests) {
+      if (given !== undefined && !results.has(rowKey)) {
+        results.set(rowKey, given);
+        const turn = step === undefined ? failureTurnOf(message, rowKey) : message.turnId;
+        // A new version may replace a step whose result could not be stored.
+        const summary = given.type === 'reply' && !ofStart ? `'${step}'` : null;
+        changes.recordCall({ key: rowKey, digest: '', outcome: given, at: context.clock.wall(), turn, summary });
       }
-      const outcome = results.get(key) ?? NO_RESULT;
-      const lookup = stepKey(name, 'lookup');
+      const outcome = results.get(rowKey) ?? NO_RESULT;
+      if (outcome.type === 'reply') message.hasSteps = true;
       changes.afterCommit(() => {
         // The next run of the turn gets these answers, and must not be told that the step has no result.
-        if (value !== undefined) message.answers = message.answers.map((answer) => (answer[0] === lookup ? [lookup, outcome] : answer));
-        addAnswer(message, value === undefined ? lookup : stepKey(name, 'store'), outcome);
+        if (given !== undefined) message.answers = message.answers.map((answer) => (answer[0] === key ? [key, outcome] : answer));
+        if (step !== undefined) addAnswer(message, given === undefined ? key : storedKey(key), outcome);
       });
     }
   }

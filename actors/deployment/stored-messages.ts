@@ -19,7 +19,7 @@ const SET_ASIDE_PAGE = 200;
 export async function loadMailboxes({ args, changes, mailboxes }: DeploymentParts): Promise<void> {
   for (let after = 0; ;) {
     const rows = await args.services.store.deploymentMessages(changes.owner, { which: 'queued', after, limit: PAGE_MESSAGES });
-    for (const row of rows) mailboxes.pushStored(row);
+    for (const row of rows) mailboxes.pushStored(row, true);
     if (rows.length < PAGE_MESSAGES) return;
     after = rows.at(-1)?.number ?? after;
   }
@@ -44,7 +44,7 @@ export async function fireTimers({ args, changes, context, mailboxes }: Deployme
 function queueAgain({ changes, mailboxes }: DeploymentParts, row: MessageRow): void {
   const retried = { ...row, crashes: 0, timer: null, failingSince: null, error: null };
   changes.update(retried);
-  mailboxes.pushStored(retried);
+  mailboxes.pushStored(retried, true);
 }
 
 /** Discards a message that is still in its mailbox after a crash. Returns false if there is none with this number. */

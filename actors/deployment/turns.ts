@@ -101,6 +101,10 @@ export class Turns {
     return fits ? null : { reason: 'the mailboxes of the deployment are full', isOwn: false };
   }
 
+  withSkipped(...args: Parameters<CallAdmission['withSkipped']>): Promise<Map<ActiveEntity, string>> {
+    return this.#admission.withSkipped(...args);
+  }
+
   /** The entity's turns run again after a backoff. That is no crash of their messages. */
   postpone(entity: ActiveEntity, reason: string): void {
     this.#backOff(entity);
@@ -120,6 +124,7 @@ export class Turns {
       const [message] = entity.queue;
       if (message === undefined) throw new Error(`${entity.name} has no message for a turn`);
       streams.add(message.turnId, turn.parts);
+      for (const key of turn.rethrown ?? []) this.#steps.forget(message, key);
       if (turn.outcome.type === 'crash') this.#crashed(entity, message, turn.outcome);
       else if (turn.outcome.type === 'invalid') this.#invalid(entity, message, turn.outcome);
       else {
@@ -150,8 +155,9 @@ export class Turns {
     const [message] = entity.queue;
     if (open === undefined || message === undefined) return mailboxes.release(entity);
     streams.add(message.turnId, open.parts);
-    message.run ??= { asked: new Set(), reportedAt: 0 };
-    message.run.reportedAt = context.clock.now();
+    message.run ??= { asked: new Set(), held: new Map(), hasNewHeld: false };
+    if (open.withdrawn) message.run.hasWithdrawn = true;
+    for (const key of open.withdrawn ?? []) message.run.held.delete(key);
     for (const key of open.reused ?? []) message.run.asked.add(askKeyOf(args.id, message, key));
     for (const step of open.steps ?? []) this.#steps.request(message, step);
     for (const request of open.requests) this.#request(entity, message, request);
@@ -162,7 +168,7 @@ export class Turns {
     this.#crashing.delete(entity.name);
     mailboxes.take(entity, 0);
     if (message.row !== null) changes.remove(message.row);
-    if (message.run !== null || (message.row?.crashes ?? 0) > 0) changes.endTurn(message.turnId);
+    if (message.run !== null || message.isRetry) changes.endTurn(message.turnId);
     message.settle?.(outcome);
     for (const tell of tells) mailboxes.pushStored(changes.add({ ...UNTRIED, ...tell }));
   }
@@ -204,16 +210,18 @@ export class Turns {
 
   #crashed(entity: ActiveEntity, message: Message, crash: Crash): void {
     const { changes, context, mailboxes } = this.#parts;
-    // A timer has its own backoff, which does not delay the entity's other messages.
-    if (typeof message.row?.timer !== 'string') this.#backOff(entity);
     message.answers = [];
     message.settle?.(crash);
     if (message.row !== null) {
-      message.row = afterCrash(message.row, crash.message, context.clock.wall(), currentVersion(changes.row)?.retryForSeconds);
+      const recorded = message.hasSteps ? 'steps' : message.run?.earlier ? 'asks' : null;
+      message.row = afterCrash(message.row, crash.message, context.clock.wall(), currentVersion(changes.row)?.retryForSeconds, recorded);
       changes.update(message.row);
     }
     // The message leaves the mailbox if it is not stored, was set aside with an error, or is due again later.
-    if (message.row?.error !== null || message.row.dueAt !== null) mailboxes.take(entity, 0);
+    const leaves = message.row?.error !== null || message.row.dueAt !== null;
+    if (leaves) mailboxes.take(entity, 0);
+    // A timer that leaves has its own backoff, which does not delay the entity's other messages.
+    if (!leaves || typeof message.row?.timer !== 'string') this.#backOff(entity);
   }
 
   #request(entity: ActiveEntity, message: Message, { kind, id, key, byPayload, ...sent }: Request): void {

@@ -7,6 +7,7 @@ import type { ObjectRef } from '#contract/primitives.ts';
 import type { Host } from '#runtime/actor/host.ts';
 import { sha256Hex } from '#runtime/identity/digest.ts';
 import { blockNetwork } from '#sdk/deployments/block-network.ts';
+import { trackPendingWork } from '#sdk/deployments/pending-work.ts';
 import { TurnRunner } from '#sdk/deployments/turn-runner.ts';
 import { commitTo, deploymentReads, listed, type MemoryDeployment, oldCalls, type Writer } from '#store/rules/memory-deployments.ts';
 import { partitionOf } from '#store/rules/partition.ts';
@@ -42,7 +43,8 @@ function storeOf(rows: MemoryDeployment, jobs: ReadonlyMap<string, unknown>): Pa
     findDeployment: async () => listed(rows),
     commitDeployment: async (_owner, commit) => commitTo(DIRECT_WRITER, rows, commit),
     findCalls: async (_owner, keys) => ({ calls: keys.flatMap((key) => rows.calls.get(key) ?? []), revoked: [] }),
-    pruneCalls: async (_deployment, before) => oldCalls(rows, before).filter(({ key }) => rows.calls.delete(key)).length,
+    pruneCalls: async (_deployment, before, _limit, open) =>
+      oldCalls(rows, before, open).filter(({ key }) => rows.calls.delete(key)).length,
     deploymentJobs: async () => Array.from(jobs.keys(), (id) => ({ id, isOpen: true })),
     findJob: async () => null,
     grantObjects: async () => {},
@@ -69,7 +71,11 @@ export function memoryGrid(
   const jobs: DeploymentArgs['jobs'] = {
     async submit({ id, spec }) {
       const module = modules[Number(spec.run?.[0])] as Record<string, unknown>;
-      const runner: TurnRunner = new TurnRunner(module, host, { as: (_entity, work) => running.run(runner, work), log });
+      const runner: TurnRunner = new TurnRunner(module, host, {
+        as: (_entity, work) => running.run(runner, work),
+        log,
+        hasPendingWork: trackPendingWork(),
+      });
       workers.set(id, runner);
       return undefined as never;
     },

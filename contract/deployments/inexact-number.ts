@@ -7,7 +7,11 @@ export function inexactNumberIn(payload: unknown): string | undefined {
   if (typeof payload === 'number' || payload instanceof ExactNumber) {
     const text = String(payload);
     if (!Number.isFinite(Number(text))) return 'a number is too large for a double';
-    const isRounded = payload instanceof ExactNumber && /^-?\d+$/.test(text) && BigInt(text) !== BigInt(Number(text));
+    const [, digits = '', fraction = '', exponent = '0'] = /^(-?\d+)(?:\.(\d+))?(?:e([+-]?\d+))?$/i.exec(text) ?? [];
+    // An exponent that leaves out digits, as in 6.02e23, claims no more precision than a double has.
+    const isInteger = Number(exponent) >= 0 && Number(exponent) <= fraction.length && !/[1-9]/.test(fraction.slice(Number(exponent)));
+    const isRounded =
+      payload instanceof ExactNumber && isInteger && BigInt(digits + fraction.slice(0, Number(exponent))) !== BigInt(Number(text));
     return isRounded ? `the integer ${text} would be rounded` : undefined;
   }
   if (typeof payload !== 'object' || payload === null) return undefined;

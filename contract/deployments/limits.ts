@@ -13,7 +13,7 @@ export const MAX_OPEN_ASKS = 1_000;
 export const STATE_PREVIEW_LENGTH = 16_000;
 export const PAYLOAD_PREVIEW_LENGTH = 1_000;
 export const MAX_ERROR_LENGTH = 4_000;
-/** A larger error reaches its caller without its own fields and its cause. */
+/** A larger error of a crash reaches the asking entity without its own fields and its cause. */
 export const MAX_THROWN_LENGTH = 32_000;
 export const DEFAULT_MAILBOX = 1_024;
 /** Tells between entities are admitted beyond a mailbox's capacity, up to this number. */
@@ -41,8 +41,8 @@ export const DEFAULT_LIMITS = { entities: 1_000_000, bytes: 10 * 1024 ** 3 };
 /** The idle entities that a worker keeps in memory. */
 export const MAX_WARM_ENTITIES = 2_000;
 
-/** The key of the answer to a recorded step's lookup, or to the request that stores its result. */
-export const stepKey = (name: string, use: 'lookup' | 'store'): string => `\n${use}\n${name}`;
+/** The key of the answer to the request that stores the record with this key. */
+export const storedKey = (key: string): string => `${key}\nstored`;
 
 export const NAME_RULE = `1 to ${MAX_ID_LENGTH} characters without control characters, and not . or ..`;
 

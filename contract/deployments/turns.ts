@@ -29,8 +29,6 @@ export const Storable = z.string().regex(/^[^\0\p{Cs}]*$/u);
  */
 const Value = Storable.max(MAX_VALUE_BYTES);
 const ErrorText = z.string().max(MAX_ERROR_LENGTH);
-/** An error with its fields and cause, encoded like a value. */
-const Thrown = Storable.max(MAX_THROWN_LENGTH).optional();
 
 export const EntityKind = z.strictObject({
   /** The name of the protocol. */
@@ -43,8 +41,13 @@ export const EntityKind = z.strictObject({
 export type EntityKind = z.infer<typeof EntityKind>;
 
 const Outcome = z.discriminatedUnion('type', [
-  /** `parts`: how many its handler has streamed to a client. */
-  z.strictObject({ type: z.literal('reply'), value: Value, parts: z.number().int().min(1).optional() }),
+  /** `parts`: how many its handler has streamed to a client. `state`: the digest of the committed state, if a step has read it. */
+  z.strictObject({
+    type: z.literal('reply'),
+    value: Value,
+    parts: z.number().int().min(1).optional(),
+    state: z.string().max(100).optional(),
+  }),
   z.strictObject({
     type: z.literal('refusal'),
     code: ErrorText,
@@ -52,10 +55,10 @@ const Outcome = z.discriminatedUnion('type', [
     path: ErrorText.optional(),
     fix: ErrorText.optional(),
     retryAfterMs: z.number().optional(),
-    thrown: Thrown,
+    thrown: Value.optional(),
   }),
-  /** Only another entity gets `thrown`, because the fields of an unexpected error may hold the deployment's secrets. */
-  z.strictObject({ type: z.literal('crash'), message: ErrorText, stack: ErrorText, thrown: Thrown }),
+  /** `thrown` is an error with its fields and cause. Only another entity gets it here, because the fields of an unexpected error may hold the deployment's secrets. */
+  z.strictObject({ type: z.literal('crash'), message: ErrorText, stack: ErrorText, thrown: Storable.max(MAX_THROWN_LENGTH).optional() }),
   /** The payload violates the message's schema, so the entity had no turn. */
   z.strictObject({ type: z.literal('invalid'), message: ErrorText, path: ErrorText }),
 ]);
@@ -66,13 +69,21 @@ export type Send = z.infer<typeof Send>;
 
 /**
  * An ask, which is delivered while its turn runs. A turn that runs again gives it the same key. With `byPayload` the key follows from the
- * payload. The worker of a version that was deployed up to 0.5.0 counts its asks instead.
+ * payload. A retry need not repeat the other asks: those of `start`, and those of a worker up to 0.5.0, which counts them.
  */
 const Request = Send.extend({ key: z.string().max(1_000), byPayload: z.literal(true).optional() });
 export type Request = z.infer<typeof Request>;
 
-/** Looks up the result of a recorded step, or with `value` stores it. A lookup that finds none is answered with a refusal. */
-const StepRequest = z.strictObject({ name: Name, value: Value.optional() });
+/**
+ * Looks up the record of a step, or with `outcome` stores it. A lookup that finds none is answered with a refusal. Without `step`, it stores
+ * the failure of an ask or a step that the turn has handled. A retry need not repeat a step of `start`.
+ */
+const StepRequest = z.strictObject({
+  key: Request.shape.key,
+  step: Name.optional(),
+  outcome: Outcome.optional(),
+  ofStart: z.literal(true).optional(),
+});
 export type StepRequest = z.infer<typeof StepRequest>;
 
 /** What a handler has streamed to a client since the last report. `first` is the number of its earlier parts. */
@@ -88,8 +99,19 @@ export type Parts = z.infer<typeof Parts>;
 /** An `inMs` of null cancels the timer. With `repeat`, it is also the period. */
 const Timer = z.strictObject({ name: Name, inMs: z.number().min(0).max(MAX_TIMER_MS).nullable(), repeat: z.literal(true).optional() });
 
+const Keys = z
+  .array(Request.shape.key)
+  .max(10 * MAX_OPEN_ASKS)
+  .optional();
+
 const Turn = z.strictObject({
   outcome: Outcome,
+  /** The asks and steps for which the turn already had the answers of an earlier run. */
+  reused: Keys,
+  /** The asks and steps with whose failures the turn has crashed. Its retry runs them again, even if they are stored. */
+  rethrown: Keys,
+  /** As for an open turn. */
+  withdrawn: Keys,
   tells: z.array(Send).max(MAX_TURN_EFFECTS),
   timers: z.array(Timer).max(MAX_TURN_EFFECTS),
   parts: Parts.optional(),
@@ -114,12 +136,13 @@ const Progress = z.strictObject({
   open: z
     .strictObject({
       requests: z.array(Request).max(MAX_OPEN_ASKS + MAX_TURN_EFFECTS),
-      /** The keys of the asks for which it already had the answers of an earlier run. */
-      reused: z
-        .array(Request.shape.key)
-        .max(10 * MAX_OPEN_ASKS)
+      reused: Keys,
+      /** The keys of the held asks that it has failed, and that must not be delivered. */
+      withdrawn: Keys,
+      steps: z
+        .array(StepRequest)
+        .max(MAX_OPEN_ASKS + MAX_TURN_EFFECTS)
         .optional(),
-      steps: z.array(StepRequest).max(MAX_OPEN_ASKS).optional(),
       waits: z.boolean(),
       parts: Parts.optional(),
     })
@@ -160,6 +183,11 @@ export interface Step {
   readonly messages: readonly Delivery[];
   /** The answers to the requests of the open turn, or of the first message's turn. */
   readonly answers: readonly (readonly [key: string, outcome: Outcome])[];
+  /**
+   * The asks that the coordinator holds until the turn has repeated earlier ones, and their errors if it never does. An ask without an error
+   * only waits behind another.
+   */
+  readonly held?: readonly (readonly [key: string, error: Outcome | null])[];
 }
 
 /** What a new version must be able to take over. */

@@ -55,6 +55,8 @@ export interface System {
   accounting(): Accounting;
   /** The number of its messages that are queued or being handled. */
   queued(ref: AnyRef): number;
+  /** The number of pending timers of all actors, including the time limits of asks. */
+  timers(): number;
   inspect(): ActorReport;
   /** The actor at a path as `inspect` shows it, such as `/jobs/job-1`. */
   find(path: string): AnyRef | undefined;
@@ -129,6 +131,7 @@ export function createSystem(options: SystemOptions): System {
     shutdown,
     accounting: () => accountingOf(root),
     queued: (ref) => queuedOf(Cell.of(ref)),
+    timers: () => wheel.size,
     inspect: () => inspectActor(root),
     find: (path) => findCell(root, path)?.ref,
     examine: (ref, { timeoutMs }) => examineActor(Cell.of(ref), timeoutMs),

@@ -10,7 +10,7 @@ export function encodePayload(payload: unknown, asJson: boolean): NonNullable<Ca
   try {
     if (asJson) return { text: encodeJson(payload, 'payload'), asJson };
     const text = encodePreviewed(payload, 'payload');
-    return { text, ...(text.startsWith('~') && { digest: digestOf(payload) }) };
+    return { text, ...(text.startsWith('~') && { digest: digestOf(payload, 'ignored') }) };
   } catch (cause) {
     const path = textAt(cause, 'path') ?? 'payload';
     throw new GridError(cause instanceof RangeError ? 'TOO_LARGE' : 'BAD_REQUEST', messageOf(cause), { path, cause });

@@ -58,7 +58,7 @@ export interface EntityStream<Part = unknown, Reply = unknown> extends AsyncIter
 }
 
 export interface WatchOptions {
-  /** Ends the watch. The iteration then throws the signal's reason. */
+  /** Ends the watch, and its iteration without an error. */
   readonly signal?: AbortSignal;
 }
 

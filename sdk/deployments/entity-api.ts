@@ -5,7 +5,7 @@ import type { Protocol } from '#runtime/actor/protocol.ts';
 import type { Ref } from '#runtime/actor/ref.ts';
 
 import type { Entity } from '../entities.ts';
-import { requireOutsideStep } from './entity-context.ts';
+import { noteReadOfState, requireOutsideStep } from './entity-context.ts';
 import type { LoadedKind } from './entity-kinds.ts';
 import { type EntityRef, entityRef } from './entity-ref.ts';
 import { afterDeletion, checkTimer } from './entity-rules.ts';
@@ -26,7 +26,22 @@ export interface EntityScope {
   readonly within: <T>(run: () => T) => T;
   /** @throws outside a turn */
   readonly turn: () => OpenTurn;
+  /** Notes that a method of the entity is about to reject. */
+  readonly rejected: () => void;
   readonly stop: () => void;
+}
+
+/** An asynchronous method whose failure crashes the turn even if the handler does not await it. */
+function method<Args extends unknown[], T>(scope: EntityScope, run: (...args: Args) => T | Promise<T>): (...args: Args) => Promise<T> {
+  return async (...args) => {
+    try {
+      const result = run(...args);
+      return result instanceof Promise ? await result : result;
+    } catch (error) {
+      scope.rejected();
+      throw error;
+    }
+  };
 }
 
 function checked(what: string, name: unknown): string {
@@ -55,7 +70,9 @@ function refOf<P extends Protocol>(scope: EntityScope, protocol: P, given: strin
       turnOf(scope).tell(sendOf(message, tells, payload));
       return 'accepted';
     },
-    ask: async (message, payload, timeoutMs) => turnOf(scope).ask(sendOf(message, asks, payload), digestOf(payload), timeoutMs),
+    ask: method(scope, (message, payload, timeoutMs) =>
+      turnOf(scope).ask(sendOf(message, asks, payload), digestOf(payload, 'kept'), timeoutMs),
+    ),
   });
 }
 
@@ -69,13 +86,14 @@ export function entityOf(scope: EntityScope): Entity<unknown> {
   return {
     id,
     get state() {
+      noteReadOfState();
       return scope.state.value;
     },
     get turnId() {
       return hashOf(kind.description.name, id, scope.turn().id);
     },
-    once: async (name, compute) => turn().once(checked('the name of a step', name), compute) as never,
-    async save(state) {
+    once: method(scope, (name: string, compute: () => unknown) => turn().once(checked('the name of a step', name), compute) as never),
+    save: method(scope, (state) => {
       const bytes = encodeState(state);
       if (bytes.length > MAX_STATE_BYTES)
         throw new RangeError(
@@ -83,18 +101,18 @@ export function entityOf(scope: EntityScope): Entity<unknown> {
         );
       turnUnlessDeleted().state = bytes;
       scope.state.saved(bytes, state);
-    },
-    async setTimer(name, inMs, options) {
+    }),
+    setTimer: method(scope, (name, inMs, options) => {
       const repeat = options?.repeat === true;
       if (!kind.description.asks.includes('timerDue')) throw new RangeError(`protocol '${kind.description.name}' has no ask 'timerDue'`);
       checkTimer(name, inMs, repeat);
       turnUnlessDeleted().setTimer(checked('the name of a timer', name), Math.min(Math.max(0, inMs), MAX_TIMER_MS), repeat);
-    },
-    cancelTimer: async (name) => turn().setTimer(checked('the name of a timer', name), null),
-    async delete() {
+    }),
+    cancelTimer: method(scope, (name) => turn().setTimer(checked('the name of a timer', name), null)),
+    delete: method(scope, () => {
       turn().delete();
       scope.state.saved(null, undefined);
-    },
+    }),
     get: (protocol, other) => refOf(scope, protocol, other),
   };
 }

@@ -7,8 +7,9 @@ import { realHost } from '#runtime/host.ts';
 import { fetchThroughProxy } from '../workers/proxy-fetch.ts';
 import { failToStart, flushOutput, nextInput, send } from '../workers/worker-channel.ts';
 import { blockNetwork } from './block-network.ts';
-import { crashEntityWith } from './entity-context.ts';
+import { crashEntityWith, entityContext } from './entity-context.ts';
 import { EntityOutput } from './entity-output.ts';
+import { trackPendingWork } from './pending-work.ts';
 import { TurnRunner } from './turn-runner.ts';
 
 /** The program of a deployment in the sandbox: it imports the user's module, and answers each shard with the report of its turns. */
@@ -40,8 +41,10 @@ function explainTypeScript(error: NodeJS.ErrnoException): never {
 async function load(): Promise<TurnRunner> {
   provideActors();
   await fetchThroughProxy();
-  const module = (await import(pathToFileURL(moduleFile).href).catch(explainTypeScript)) as Record<string, unknown>;
-  return new TurnRunner(module, realHost(), {
+  const hasPendingWork = trackPendingWork();
+  const module: unknown = await entityContext.run({}, () => import(pathToFileURL(moduleFile).href)).catch(explainTypeScript);
+  return new TurnRunner(module as Record<string, unknown>, realHost(), {
+    hasPendingWork,
     as: (name, run) => output.as(name, run),
     log: (text) => void process.stderr.write(`${text}\n`),
   });

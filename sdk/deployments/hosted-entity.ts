@@ -10,7 +10,7 @@ import type { System } from '#runtime/actor/system.ts';
 import { contextOf, entityOf, type EntityScope } from './entity-api.ts';
 import { entityContext } from './entity-context.ts';
 import type { LoadedKind } from './entity-kinds.ts';
-import { crashOf, refusalOf, thrownOf, truncated } from './failures.ts';
+import { crashOf, isFailedAsk, refusalOf, thrownOf, truncated } from './failures.ts';
 import { withParts } from './handler-parts.ts';
 import { decodeValue } from './message-values.ts';
 import { OpenTurn } from './open-turn.ts';
@@ -34,6 +34,8 @@ export interface Worker {
   readonly kinds: ReadonlyMap<string, LoadedKind>;
   /** The entities whose actors are running, by actor path. */
   readonly running: Map<string, HostedEntity>;
+  /** The handlers that have not answered yet, for each of which the system has a timer. */
+  readonly handlers: { open: number };
   /** Runs the user's code, so that what it prints is attributed to the entity. */
   readonly as: <T>(entity: string, run: () => T) => T;
   readonly log: (text: string) => void;
@@ -76,6 +78,10 @@ export class HostedEntity {
     return this.#isRunning;
   }
 
+  get turn(): OpenTurn | null {
+    return this.#turn;
+  }
+
   /** Whether the entity is idle, or cannot continue until the worker has reported to the coordinator. */
   get isSettled(): boolean {
     return !this.#isRunning || this.#turn?.waits === true || this.#turn?.parts.isFull === true;
@@ -89,7 +95,8 @@ export class HostedEntity {
   }
 
   /** @param until after this time it begins no further message. Monotonic, ms. */
-  continue({ messages, answers }: Step, turnMs: number, until: number): void {
+  continue({ messages, answers, held }: Step, turnMs: number, until: number): void {
+    this.#turn?.hold(held);
     if (messages.length === 0) return this.#turn?.answer(answers);
     this.#queue = [...messages];
     this.#isRunning = true;
@@ -148,20 +155,33 @@ export class HostedEntity {
     const { host, progressed } = this.#worker;
     for (let message = this.#queue.shift(), given = answers; message !== undefined; message = this.#queue.shift(), given = []) {
       const audience = this.#audienceOf(message);
-      const turn = new OpenTurn(host, progressed, audience, message.turnId);
-      const crash = (error: unknown): Outcome => ({ ...crashOf(error), ...(audience === 'entity' && thrownOf(error)) });
+      const turn = new OpenTurn(host, progressed, audience, message.turnId, this.saved);
       turn.answer(given);
       this.#turn = turn;
-      const limit = host.scheduler.after(turnMs, () => turn.fail(new Error(`the turn exceeded its time limit of ${turnMs / 1_000} s`)));
-      const failed = turn.failure.then(({ error }) => crash(error));
-      const outcome = await Promise.race([failed, this.#handle(message, turn, audience, turnMs).catch(crash)]);
-      limit.cancel();
+      const outcome = await this.#outcomeOf(message, turn, audience, turnMs);
       this.#end(message, turn, outcome);
       const isFull = this.#unreportedLength > REPORTED_LENGTH || this.#unreportedTells > MAX_REPORTED_TELLS;
       if (outcome.type === 'crash' || turn.isDeleted || isFull || host.clock.now() > until) this.#queue = [];
       this.#isRunning = this.#queue.length > 0;
       progressed();
     }
+  }
+
+  async #outcomeOf(message: Delivery, turn: OpenTurn, audience: Audience, turnMs: number): Promise<Outcome> {
+    let onLimit = (): void => {};
+    const isOver = new Promise<void>((resolve) => void (onLimit = resolve));
+    const limit = this.#worker.host.scheduler.after(turnMs, () => {
+      const cause = turn.heldError;
+      turn.fail(new Error(`the turn exceeded its time limit of ${turnMs / 1_000} s`, cause && { cause }));
+      onLimit();
+    });
+    const ended = await Promise.race([turn.failure, this.#handle(message, turn, audience, turnMs).catch((error: unknown) => ({ error }))]);
+    if ('error' in ended) {
+      this.#stop();
+      await Promise.race([isOver, turn.finishSteps(ended.error)]);
+    }
+    limit.cancel();
+    return 'error' in ended ? { ...crashOf(ended.error), ...(audience === 'entity' && thrownOf(ended.error)) } : ended;
   }
 
   #audienceOf({ name, asJson, isExact }: Delivery): Audience {
@@ -174,42 +194,61 @@ export class HostedEntity {
     if (kind?.actor.protocol.kinds.includes(name) !== true)
       throw new Error(`this version of the deployment has no message '${name}' for the kind ${this.#step.kind}`);
     const schema = kind.actor.protocol.messages[name]?.schema;
-    const checked = schema === undefined ? { value: decodeValue(text) } : await schema['~standard'].validate(decodeValue(text));
+    let value: unknown;
+    try {
+      value = decodeValue(text);
+    } catch {
+      return { type: 'invalid', message: 'is damaged', path: 'payload' };
+    }
+    const checked = schema === undefined ? { value } : await schema['~standard'].validate(value);
     if (checked.issues !== undefined) {
       const { message, path } = firstIssue(checked.issues);
       return { type: 'invalid', message: truncated(message), path: truncated(path) };
     }
     if (this.#turn !== turn) throw new Error('the turn has ended while its payload was checked');
+    turn.isStarting = this.#ref === null;
     this.#ref ??= this.#spawn(kind);
-    const outcome = await this.#ref.turn({ name, payload: checked.value }, { timeoutMs: turnMs + 1_000 }).then(
-      (reply): Outcome => ({
-        type: 'reply',
-        value: audience === 'nobody' ? '' : encodeFor(audience, reply, 'reply'),
-        ...(turn.parts.count > 0 && { parts: turn.parts.count }),
-      }),
-      (error: unknown): Outcome => {
-        if (error instanceof ActorCrashed) throw error.cause;
-        // Nobody could be told of the refusal of a tell or a timer.
-        if (!Refusal.is(error) || error instanceof ActorClosed || audience === 'nobody') throw error;
-        // The cause of another entity's crash is as private as that of its own.
-        const hasFields = audience === 'entity' || (audience === 'sdk' && error.code !== 'ACTOR_CRASHED');
-        return { ...refusalOf(error), ...(hasFields && thrownOf(error)) };
-      },
-    );
+    const handled = this.#ref.turn({ name, payload: checked.value }, { timeoutMs: turnMs + 1_000 });
+    this.#worker.handlers.open += 1;
+    const outcome = await handled
+      .finally(() => (this.#worker.handlers.open -= 1))
+      .then(
+        (reply): Outcome => ({
+          type: 'reply',
+          value: audience === 'nobody' ? '' : encodeFor(audience, reply, 'reply'),
+          ...(turn.parts.count > 0 && { parts: turn.parts.count }),
+        }),
+        (error: unknown): Outcome => {
+          if (error instanceof ActorCrashed) throw error.cause;
+          // Nobody could be told of the refusal of a tell or a timer.
+          if (!Refusal.is(error) || error instanceof ActorClosed || isFailedAsk(error) || audience === 'nobody') throw error;
+          return refusalOf(error, audience);
+        },
+      );
     await turn.answered();
     return outcome;
   }
 
-  #end({ name }: Delivery, { state, tells, timers, bytes, parts, isDeleted }: OpenTurn, outcome: Outcome): void {
+  #end({ name }: Delivery, turn: OpenTurn, outcome: Outcome): void {
+    const { state, tells, timers, bytes, parts, isDeleted } = turn;
     this.#turn = null;
     this.#state?.endTurn();
     if (outcome.type === 'crash' || isDeleted || this.#stopsAfterTurn) this.#stop();
     this.#unreportedLength += JSON.stringify(outcome).length + parts.bytes;
     if (outcome.type === 'crash') {
       this.#logCrash(`while it handled '${name}'`, outcome);
-      return void this.#endedTurns.push({ outcome, tells: [], timers: [], ...parts.end() });
+      const { rethrown } = turn;
+      return void this.#endedTurns.push({ outcome, ...(rethrown?.length && { rethrown }), tells: [], timers: [], ...parts.end() });
     }
-    this.#endedTurns.push({ outcome, tells, timers: [...timers.values()], ...parts.end() });
+    const { reused, withdrawn } = turn.takeRequests();
+    this.#endedTurns.push({
+      outcome,
+      ...(reused && { reused }),
+      ...(withdrawn && { withdrawn }),
+      tells,
+      timers: [...timers.values()],
+      ...parts.end(),
+    });
     this.#unreportedLength += bytes + EFFECT_OVERHEAD_BYTES * (tells.length + timers.size);
     this.#unreportedTells += tells.length;
     if (isDeleted) {
@@ -242,6 +281,7 @@ export class HostedEntity {
         if (this.#ref === ref && this.#turn !== null) return this.#turn;
         throw new Error(`${this.name} is not handling a message: a deployed entity saves, sends and sets timers only during a turn`);
       },
+      rejected: () => void (this.#turn && (this.#turn.mayHaveRejected = true)),
       stop: () => {
         if (this.#ref !== ref) return;
         if (this.#turn === null) this.#stop();
@@ -253,6 +293,7 @@ export class HostedEntity {
       ...(kind.actor.supervise && { supervise: kind.actor.supervise }),
       start: async (context) => {
         const started = await within(() => kind.actor.start(contextOf(context as unknown as Context<never>, scope), entityOf(scope)));
+        if (this.#ref === ref && this.#turn !== null) this.#turn.isStarting = false;
         const handlers = started as Readonly<Record<string, (payload: unknown) => unknown>>;
         const missing = kind.actor.protocol.kinds.find((name) => typeof handlers?.[name] !== 'function');
         if (missing !== undefined) throw new MissingHandler(`start returned no handler for '${missing}'`);

@@ -3,6 +3,7 @@ import type { Batch, Report, Step } from '#contract/deployments/turns.ts';
 import type { Host } from '#runtime/actor/host.ts';
 import { createSystem } from '#runtime/actor/system.ts';
 
+import { entityContext } from './entity-context.ts';
 import { kindsOf } from './entity-kinds.ts';
 import { fromClone } from './exact-values.ts';
 import { HostedEntity, type Worker } from './hosted-entity.ts';
@@ -19,6 +20,11 @@ const REPORT_BYTES = 4 * 1024 * 1024;
 const WARM_BYTES = 64 * 1024 * 1024;
 const IDLE_MS = 60_000;
 
+interface RunnerOptions extends Pick<Worker, 'as' | 'log'> {
+  /** Whether the user's code waits for something outside the host, such as a socket. */
+  readonly hasPendingWork?: () => boolean;
+}
+
 type StepTarget = HostedEntity | 'unknown' | 'skipped';
 
 /** Runs the turns of a deployment's entities in one worker, a batch at a time, and keeps the entities between batches. */
@@ -26,6 +32,7 @@ export class TurnRunner {
   readonly trial: VersionTrial;
   readonly #worker: Worker;
   readonly #id: string;
+  readonly #hasPendingWork: () => boolean;
   /** The least recently used first. */
   readonly #entities = new Map<string, HostedEntity>();
   #tags = 0;
@@ -34,12 +41,26 @@ export class TurnRunner {
   #onProgress = (): void => {};
 
   /** @throws if the module has no valid kinds */
-  constructor(module: Readonly<Record<string, unknown>>, host: Host, { as, log }: Pick<Worker, 'as' | 'log'>) {
+  constructor(module: Readonly<Record<string, unknown>>, given: Host, { as, log, hasPendingWork = () => false }: RunnerOptions) {
+    // The worker's own timers are no pending work of the entity that has caused them.
+    const after: Host['scheduler']['after'] = (ms, run) => entityContext.exit(() => given.scheduler.after(ms, run));
+    const host = { ...given, scheduler: { ...given.scheduler, after } };
+    this.#hasPendingWork = hasPendingWork;
     const running = new Map<string, HostedEntity>();
     const system = createSystem({ name: 'entities', host, onCrash: ({ path, error }) => running.get(path)?.crashed(error) });
     const wall = (): number => host.clock.wall();
     const clock = { wall, now: () => (this.#clockOffset === undefined ? wall() : host.clock.now() + this.#clockOffset) };
-    this.#worker = { host, clock, system, kinds: kindsOf(module), running, as, log, progressed: () => this.#onProgress() };
+    this.#worker = {
+      host,
+      clock,
+      system,
+      kinds: kindsOf(module),
+      running,
+      handlers: { open: 0 },
+      as,
+      log,
+      progressed: () => this.#onProgress(),
+    };
     this.trial = new VersionTrial(this.#worker);
     this.#id = [host.random(), host.random()].map((n) => n.toString(36).slice(2)).join('');
   }
@@ -63,6 +84,11 @@ export class TurnRunner {
       hasBegunTurn ||= step.messages.length > 0;
       targets.push(entity);
     }
+    if (steps.some(({ held }) => held)) {
+      // The answers of this batch may lead to further asks.
+      await new Promise<void>((resolve) => host.scheduler.yieldThen(resolve));
+      this.#withdrawIfDeadlocked();
+    }
     await this.#untilReportIsDue(
       targets.filter((entity) => typeof entity === 'object'),
       runsToEnd ? Infinity : startedAt + HOLD_MS,
@@ -75,6 +101,13 @@ export class TurnRunner {
   /** Ends its turns and stops its entities, as the end of its process would. */
   close(): void {
     for (const entity of this.#entities.values()) entity.close();
+  }
+
+  /** Entities share the module's locks and connections, so any timer, request or turn in the worker may yet lead to a repeated ask. */
+  #withdrawIfDeadlocked(): void {
+    const turns = [...this.#entities.values()].flatMap(({ turn }) => turn ?? []);
+    const hasTimers = this.#worker.system.timers() > this.#worker.handlers.open;
+    if (!hasTimers && turns.every(({ isHeld }) => isHeld) && !this.#hasPendingWork()) for (const turn of turns) turn.withdrawHeld();
   }
 
   #entityOf(step: Step): HostedEntity | 'unknown' {

@@ -36,9 +36,8 @@ export async function* watchState(connect: Connect, timers: Timers, signal: Abor
     wake();
   });
   try {
-    for (let version: string | undefined; ;) {
+    for (let version: string | undefined; !ended.aborted;) {
       const { newest, failure } = received;
-      ended.throwIfAborted();
       if (newest !== undefined && newest.version !== version) {
         version = newest.version;
         yield decodeValue(newest.encoded);

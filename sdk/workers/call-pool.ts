@@ -8,9 +8,10 @@ import type { GridClient } from '../client/grid-client.ts';
 import { withFieldsOfFlags } from '../client/run-flags/job-of-flags.ts';
 import { BatchSize } from './batch-size.ts';
 import { CallStream } from './call-stream.ts';
+import { fromClone } from '../deployments/exact-values.ts';
 import { printable, readReply, rebuildThrown } from './read-reply.ts';
 import { type JobStream, type ShardOutcome, ShardStream } from './shard-stream.ts';
-import { type Batch, decode, encode } from './values.ts';
+import { type Batch, encode } from './values.ts';
 import { type Output, WorkerOutput } from './worker-output.ts';
 
 /**
@@ -222,8 +223,8 @@ export class CallPool {
       const call = calls[n] as Call;
       this.#batchSizeOf(call.name).measured(ms, bytes.length);
       try {
-        if (hasReturned) call.resolve(decode(bytes));
-        else call.reject(rebuildThrown(decode(bytes)));
+        if (hasReturned) call.resolve(fromClone(bytes));
+        else call.reject(rebuildThrown(fromClone(bytes)));
       } catch (cause) {
         call.reject(this.#workerError('the result cannot be read by this version of Node, or is malformed', cause));
       }

@@ -10,8 +10,9 @@ import { sha256Hex } from '#runtime/identity/digest.ts';
 
 import { packDefinition, type PackedJob } from '../client/pack-job.ts';
 import { bytesObject, type PackedObject } from '../client/pack/packed-object.ts';
+import { textAt } from '../client/problem.ts';
+import { encodeExactly } from '../deployments/exact-values.ts';
 import { moduleFiles, pinnedPackage } from './module-files.ts';
-import { encodeWhole } from './values.ts';
 import type { WorkersOptions } from './workers.ts';
 
 /**
@@ -20,12 +21,8 @@ import type { WorkersOptions } from './workers.ts';
  */
 
 const PROGRAM_FOLDER = '.corpgrid-worker';
-const PROGRAM_FILES = {
-  'worker.js': './worker.main.ts',
-  'values.js': './values.ts',
-  'worker-channel.js': './worker-channel.ts',
-  'proxy-fetch.js': './proxy-fetch.ts',
-};
+const ROOT = realpathSync(fileURLToPath(new URL('../..', import.meta.url)));
+const MANIFEST = { type: 'module', imports: { '#runtime/*': './runtime/*', '#contract/*': './contract/*' } };
 const DEFAULT_NODE = 'nodejs=26';
 const IDLE_SECONDS = 300;
 const JOB_FIELDS = 'inputs env secrets network mounts limits resources constraints priority maxParallel copies watch tenant worker'.split(
@@ -35,10 +32,10 @@ const MODULE_OPTIONS = ['module', 'cwd', 'environment'];
 
 /** The program that imports the user's module in the sandbox. Its first argument is the module's path. */
 export interface WorkerProgram {
-  /** The program's files, keyed by their paths in PROGRAM_FOLDER. `entry` and each of `args` are such paths too. */
-  readonly files: ReadonlyMap<string, Uint8Array>;
-  readonly entry: string;
-  readonly args: readonly string[];
+  /** Its entry point among CorpGrid's files, which is packed with those that it imports. */
+  readonly main: URL;
+  /** Further files by their names. The program gets their paths as arguments. */
+  readonly data?: Readonly<Record<string, Uint8Array>>;
   /** The names of the options that the user may pass besides MODULE_OPTIONS and JOB_FIELDS. */
   readonly options: readonly string[];
   /** An npm package that the program supplies to the module, and that is therefore left out of the environment. */
@@ -74,10 +71,19 @@ function placeIn(cwd: string, files: readonly string[]): (file: string) => strin
 }
 
 /** A clone of CorpGrid has TypeScript, which the job's Node may be unable to run. */
-export async function javaScriptOf(file: string): Promise<Uint8Array> {
+async function javaScriptOf(file: string): Promise<Uint8Array> {
   if (path.extname(file) === '.js') return readFileSync(file);
   const { compileSource } = await import('#runtime/release/compile-source.ts');
   return Buffer.from(compileSource(readFileSync(file, 'utf8')));
+}
+
+const placeInProgram = (file: string): string => slashed(path.relative(ROOT, file)).replace(/\.ts$/, '.js');
+
+/** By their paths in PROGRAM_FOLDER. */
+async function programFiles(main: string): Promise<Map<string, Uint8Array>> {
+  const files = new Map<string, Uint8Array>([['package.json', Buffer.from(JSON.stringify(MANIFEST))]]);
+  for (const file of moduleFiles(main).files.keys()) if (!file.endsWith('.json')) files.set(placeInProgram(file), await javaScriptOf(file));
+  return files;
 }
 
 function fileSetOf(files: ReadonlyMap<string, Uint8Array>): PackedObject {
@@ -101,30 +107,23 @@ function environmentOf(given: WorkersOptions<string>['environment'], packages: R
   return { ...given, conda: /\bnodejs\b/.test(JSON.stringify(conda)) ? conda : [...conda, DEFAULT_NODE] };
 }
 
-/** @throws GridError BAD_REQUEST if the value cannot be cloned */
+/** @throws GridError BAD_REQUEST if the value would not arrive exactly */
 export function encodeArgument(value: unknown, field: string): Uint8Array {
   try {
-    return encodeWhole(value);
+    return encodeExactly(value, field);
   } catch (cause) {
-    const fix = 'pass data that structuredClone accepts, and keep functions in the module';
-    throw new GridError('BAD_REQUEST', messageOf(cause), { path: field, fix, cause });
+    const fix = 'keep functions and classes in the module';
+    throw new GridError('BAD_REQUEST', messageOf(cause), { path: textAt(cause, 'path') ?? field, fix, cause });
   }
 }
 
 /** @throws like `packDefinition` */
 export async function packWorkers(options: WorkersOptions<string>): Promise<PackedJob> {
-  const files = new Map<string, Uint8Array>([
-    ['package.json', Buffer.from('{"type":"module"}')],
-    ['data', encodeArgument(options?.workerData, 'workerData')],
-  ]);
-  for (const [name, source] of Object.entries(PROGRAM_FILES))
-    files.set(name, await javaScriptOf(fileURLToPath(new URL(source, import.meta.url))));
   const { durable = true } = options ?? {};
   if (typeof durable !== 'boolean') throw new GridError('BAD_SPEC', 'expected true or false', { path: 'durable' });
   const job = await packModule(options, options?.jobName, {
-    files,
-    entry: 'worker.js',
-    args: ['data'],
+    main: new URL('./worker.main.ts', import.meta.url),
+    data: { data: encodeArgument(options?.workerData, 'workerData') },
     options: ['name', 'jobName', 'workerData', 'output', 'durable'],
   });
   // With `open.calls`, calls go straight to leased workers and are not stored. `emptyInput` is an input that holds no call.
@@ -143,17 +142,19 @@ export async function packModule(options: WorkersOptions<string>, jobName: strin
   const { files, packages } = moduleFiles(entry);
   const placeOf = placeIn(statSync(cwd, { throwIfNoEntry: false }) ? realpathSync(cwd) : path.dirname(entry), [...files.keys()]);
   const own = (name: string): string => `${PROGRAM_FOLDER}/${name}`;
+  const { data = {} } = program;
+  const main = realpathSync(fileURLToPath(program.main));
   const bundle = fileSetOf(
     new Map<string, Uint8Array>([
       ...Array.from(files, ([file, bytes]) => [placeOf(file), bytes] as const),
-      ...Array.from(program.files, ([name, bytes]) => [own(name), bytes] as const),
+      ...[...(await programFiles(main)), ...Object.entries(data)].map(([name, bytes]) => [own(name), bytes] as const),
     ]),
   );
   const definition = {
     worker: {},
     ...Object.fromEntries(given.filter(([name, value]) => JOB_FIELDS.includes(name) && value !== undefined)),
     name: jobName ?? path.basename(entry),
-    run: ['node', own(program.entry), placeOf(entry), ...program.args.map(own)],
+    run: ['node', own(placeInProgram(main)), placeOf(entry), ...Object.keys(data).map(own)],
     workdir: false,
     environment: environmentOf(options.environment, new Map([...packages].filter(([name]) => name !== program.provides))),
   };

@@ -1,8 +1,10 @@
 import { readFileSync } from 'node:fs';
 import { pathToFileURL } from 'node:url';
 
+import { encodeExactly, fromClone } from '../deployments/exact-values.ts';
+import { describeThrown } from './describe-thrown.ts';
 import { fetchThroughProxy } from './proxy-fetch.ts';
-import { type Batch, type BatchReply, decode, describeThrown, encode, encodeWhole } from './values.ts';
+import { type Batch, type BatchReply, decode, encode } from './values.ts';
 import { failToStart, flushOutput, nextInput, send } from './worker-channel.ts';
 
 /**
@@ -35,13 +37,13 @@ function functionOf(name: string): UserFunction {
 async function call(name: string, argument: Uint8Array): Promise<BatchReply['outcomes'][number]> {
   const since = performance.now();
   try {
-    return [true, encodeWhole(await functionOf(name)(decode(argument), context)), performance.now() - since];
+    return [true, encodeExactly(await functionOf(name)(fromClone(argument), context), 'result'), performance.now() - since];
   } catch (error) {
-    return [false, encode(describeThrown(error)), performance.now() - since];
+    return [false, encodeExactly(describeThrown(error), 'error'), performance.now() - since];
   }
 }
 
-const context = { workerData: decode(readFileSync(dataFile)) };
+const context = { workerData: fromClone(readFileSync(dataFile)) };
 const functions = await load().catch(failToStart);
 send({ type: 'ready' });
 

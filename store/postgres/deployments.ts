@@ -153,7 +153,7 @@ export function deploymentMethods(db: Database): DeploymentMethods {
           where deployment = ${owner.id} and turn = any(${[...turns]}::text[]) and summary is not null order by key collate "C"
         `,
       ),
-    pruneCalls: (deployment, before, limit) => pruneCalls(db, deployment, before, limit),
+    pruneCalls: (...args) => pruneCalls(db, ...args),
     deploymentMessages(of, { which, entity, after = 0, limit }) {
       const query = sql`
         select number, kind, id, message, payload, crashes, timer, due_at as "dueAt", every_ms as "everyMs",
@@ -212,12 +212,12 @@ export function deploymentMethods(db: Database): DeploymentMethods {
   };
 }
 
-async function pruneCalls(db: Database, deployment: string, before: number, limit: number): Promise<number> {
+async function pruneCalls(db: Database, deployment: string, before: number, limit: number, openRoots: readonly string[]): Promise<number> {
   const { numAffectedRows } = await sql`
     delete from deployment_calls where ctid = any(array(
       select ctid from deployment_calls c where deployment = ${deployment} and at < ${before} and (c.turn is null or not exists (
-        select from deployment_messages m where m.deployment = ${deployment} and coalesce(m.turn, m.number::text) = c.turn
-      )) limit ${limit}
+        select from deployment_messages m where m.deployment = ${deployment} and coalesce(m.turn, m.number::text) = split_part(c.turn, '/', 1)
+      ) and split_part(c.turn, '/', 1) <> all(${[...openRoots]}::text[])) limit ${limit}
     ))
   `.execute(db);
   return Number(numAffectedRows);

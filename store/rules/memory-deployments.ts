@@ -13,6 +13,7 @@ import {
   type MessageQuery,
   type MessageRow,
   type Ownership,
+  rootTurnOf,
   STATE_PAGE_BYTES,
   turnOf,
 } from '../deployments.ts';
@@ -70,9 +71,9 @@ export function listed({ row, messages }: MemoryDeployment): ListedDeployment {
 }
 
 /** The rows that `pruneCalls` may delete. */
-export function oldCalls({ calls, messages }: MemoryDeployment, before: number): CallRow[] {
-  const open = new Set<string | null>(Array.from(messages.values(), turnOf));
-  return [...calls.values()].filter(({ at, turn }) => at < before && !open.has(turn));
+export function oldCalls({ calls, messages }: MemoryDeployment, before: number, openRoots: readonly string[]): CallRow[] {
+  const open = new Set([...openRoots, ...Array.from(messages.values(), turnOf)]);
+  return [...calls.values()].filter(({ at, turn }) => at < before && (turn === null || !open.has(rootTurnOf(turn))));
 }
 
 /** @param read runs the read of one method on the deployment's rows */

@@ -214,11 +214,11 @@ export function storeDeploymentsContract(open: OpenStore): void {
       const { store, owner, commit } = await sceneOf(open);
       const outcome = { type: 'reply', value: '1' } as const;
       const ask = (key: string, turn: string) => ({ key, digest: 'd', turn, summary: 'sent' });
-      const asks = [ask('b', 'first'), ask('a', 'first'), ask('c', '2'), ask('d', 'of a call')];
+      const asks = [ask('b', 'first'), ask('a', 'first'), ask('c', '2'), ask('d', 'of a call/e'), ask('f', '2/c'), ask('g', 'open/h')];
       const calls = [...asks, { key: 'step', digest: '', turn: 'first', summary: null }].map((one) => ({ ...one, outcome, at: 1 }));
       await commit({ calls, messages: [{ ...message(1), turn: 'first' }, message(2)] });
-      expect(await store.pruneCalls(ID, 9, 9)).toBe(1);
-      expect(await store.recordedAsks(owner, ['first', 'of a call'])).toEqual([ask('a', 'first'), ask('b', 'first')]);
+      expect(await store.pruneCalls(ID, 9, 9, ['open'])).toBe(1);
+      expect(await store.recordedAsks(owner, ['first', 'of a call/e'])).toEqual([ask('a', 'first'), ask('b', 'first')]);
       await commit({ removed: [1], endedTurns: ['first'] });
       expect((await store.findCalls(owner, ['a', 'b', 'c', 'step'], [])).calls).toMatchObject([{ key: 'c' }]);
     });
@@ -238,7 +238,7 @@ export function storeDeploymentsContract(open: OpenStore): void {
         createdBy: 'ann',
       };
       await commit({ versions: [version], calls, entities: [change('a', null)], messages: [message(1)] });
-      expect(await store.pruneCalls(ID, 2, 10)).toBe(1);
+      expect(await store.pruneCalls(ID, 2, 10, [])).toBe(1);
       for (const id of ['valid', 'revoked'])
         await store.createApiKey({ id, tenant: 'acme', name: id, role: 'submitter', createdAt: 1, revokedAt: null }, id);
       await store.revokeApiKey('revoked', 2);
@@ -261,7 +261,7 @@ export function storeDeploymentsContract(open: OpenStore): void {
       expect([await withPrefix('fedcba98'), await withPrefix(JOB.slice(0, 8), 'other')]).toEqual([[], []]);
       await commit({ versions: null });
       expect([(await store.findDeployment(ID))?.versions, await store.purgeDeployment(owner)]).toEqual([null, false]);
-      expect([await store.claimDeployment(owner), await store.findEntity(ID, named('a')), await store.pruneCalls(ID, 9, 9)]).toEqual([
+      expect([await store.claimDeployment(owner), await store.findEntity(ID, named('a')), await store.pruneCalls(ID, 9, 9, [])]).toEqual([
         null,
         null,
         0,

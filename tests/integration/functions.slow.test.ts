@@ -106,7 +106,7 @@ it('carries structured clones, errors and console output, and stays usable after
     stack: expect.stringContaining(`${NAME}:`),
   });
   await expect(workers.run(() => 1)).rejects.toMatchObject({ code: 'BAD_REQUEST', path: 'value' });
-  await expect(workers.run(0, { name: 'unclonable' })).rejects.toThrow(/could not be cloned/);
+  await expect(workers.run(0, { name: 'unclonable' })).rejects.toThrow(/^result.* is a function/);
   await expect(workers.run(0, { name: 'missing' })).rejects.toThrow(/exports no function "missing"; it has: buffers, data, default/);
   await workers.run('héllo\u001B]0;title\u0007', { name: 'print' });
   expect(printed).toEqual({ stdout: 'héllo]0;title\n', stderr: expect.stringMatching(/warning\n$/) });

@@ -6,6 +6,7 @@ import type { AddressInfo } from 'node:net';
 import os from 'node:os';
 import path from 'node:path';
 import { createInterface } from 'node:readline';
+import { serialize } from 'node:v8';
 
 import { EventSourceParserStream } from 'eventsource-parser/stream';
 import { afterAll, beforeAll, expect, it, onTestFinished } from 'vitest';
@@ -20,15 +21,24 @@ import { type AgentProcess, type Grid, startGrid } from '#tests/support/grid.ts'
 
 const CHAT = path.join(import.meta.dirname, '../../examples/chat');
 const MODULE = `
-  import { ask, defineActor, protocol, Refusal } from 'corpgrid/actors';
+  import { ask, defineActor, protocol, Refusal, tell } from 'corpgrid/actors';
+  const tried = new Set();
   const positive = { '~standard': { version: 1, vendor: 'test', validate: async (value) => (value > 0 ? { value } : { issues: [{ message: 'expected a positive number' }] }) } };
   const post = (at, key) => fetch(process.env.PAYMENTS + at, { method: 'POST', headers: { 'idempotency-key': key } }).then((response) => response.text());
   const strayed = {};
   strayed.promise = new Promise((resolve) => (strayed.resolve = resolve));
   export const orders = defineActor({
-    protocol: protocol('order', { put: ask(), add: ask(positive), refuse: ask(), pay: ask(), variables: ask(), track: ask(), outlast: ask() }),
+    protocol: protocol('order', { put: ask(), add: ask(positive), refuse: ask(), pay: ask(), variables: ask(), track: ask(), outlast: ask(), retry: tell(), read: ask(), forget: ask() }),
     start: (context, entity) => ({
       put: (value) => entity.save(value),
+      read: () => entity.state,
+      forget: () => void entity.save(new URL('https://example.com')),
+      async retry(late) {
+        const { put } = entity.get(orders.protocol, 'stock of ' + entity.id);
+        if (!tried.has(entity.id)) return put('lamp').then(() => Promise.reject(new Error('try ' + tried.add(entity.id).size)));
+        const repeated = late && new Promise((resolve) => setTimeout(resolve, 3000)).then(() => put(late));
+        await entity.save(await Promise.all([put('desk'), repeated]).then(() => 'delivered', ({ code }) => code));
+      },
       add: (n) => entity.save(n).then(() => new Date(n)),
       refuse() { throw new Refusal('LIMITED', 'too many', { retryAfterMs: 3000, fix: 'wait' }); },
       async pay() {
@@ -174,7 +184,7 @@ it('a deploy inherits and prints the earlier flags until --reset, but not a coll
   const deploy = (...flags: string[]) => grid.corpgrid('deploy', path.join(cwd, 'shop.mjs'), '--name', 'flags', ...flags);
   const variables = () => client.deployments.get('flags').call('order', 'a', 'variables');
   await deploy('--no-environment', '--env', 'A=hidden', '--env', 'B=1', '--memory', '256M', '--retry-for', '10m');
-  const { stderr } = await deploy('--env', 'B=2');
+  const { stderr } = await deploy('--env', 'B=2', '--gpus', '0');
   expect(stderr).toContain('inherited from version 1 (--reset drops them): --no-environment --env A=… --memory 256M --retry-for 600s\n');
   expect(await variables()).toEqual(['hidden', '2']);
   expect((await deploy('--reset', '--no-environment', '--memory', '256M')).stderr).not.toContain('inherited');
@@ -195,6 +205,34 @@ it('a deploy inherits and prints the earlier flags until --reset, but not a coll
   await expect(redeploy()).rejects.toThrow('someone else deployed version 1 with inputs ["prices.txt"], env ["A"]');
   await redeploy({ inputs: [], env: { A: 'own' } });
   await theirs.delete();
+});
+
+it('a deploy inherits through rollbacks, drops variables, and reads no path from another folder', async () => {
+  writeTree(cwd, { 'test/prices.txt': 'test prices' });
+  const deploy = (more = {}) => client.deploy({ module: path.join(cwd, 'shop.mjs'), name: 'moved', cwd, ...more });
+  const moved = await deploy({ environment: false, inputs: ['prices.txt'], env: { A: 'plain' }, limits: { memoryMiB: 256 } });
+  await expect(deploy({ cwd: path.join(cwd, 'test') })).rejects.toThrow('version 1 was deployed from another folder, with prices.txt');
+  await moved.rollback(1);
+  await moved.rollback(2);
+  await deploy();
+  expect(await moved.call('order', 'a', 'variables')).toEqual(['plain', null]);
+  await deploy({ env: {} });
+  expect(await moved.call('order', 'a', 'variables')).toEqual([null, null]);
+  await moved.delete();
+});
+
+it('refuses a small payload that would be huge in a worker with status 400', async () => {
+  const text = `~${serialize(Object.assign([], { length: 30_000_000 })).toString('base64')}`;
+  const response = await request('order/sparse/put', { body: JSON.stringify({ encoded: { text } }) });
+  expect([response.status, await response.text()]).toEqual([400, expect.stringContaining('too sparse')]);
+});
+
+it('a retry waits for a late ask, refuses a changed one, and crashes with a save that nothing awaits', async () => {
+  await shop.call('order', 'late', 'retry', 'lamp');
+  await shop.call('order', 'changed', 'retry');
+  const results = ['late', 'changed'].map((id) => shop.call('order', id, 'read'));
+  expect(await Promise.all(results)).toEqual(['delivered', 'ASK_CHANGED']);
+  await expect(shop.call('order', 'a', 'forget')).rejects.toThrow('state is an instance of URL');
 });
 
 it('an order is charged once although its agent is killed after the payment’s step', async () => {

@@ -198,8 +198,8 @@ export const MUTATIONS: readonly KnownMutation[] = [
     world: 'bank',
     seed: 1,
     file: 'sdk/deployments/open-turn.ts',
-    find: "if (found.type === 'reply') return decodeValue(found.value);",
-    replace: '',
+    find: "if (outcome.type === 'refusal') {",
+    replace: 'if (true) {',
   },
   {
     name: 'an entity replies before its turn is committed',

@@ -45,8 +45,12 @@ export function orderActors(witness: OrderWitness) {
         }
         const shuffled = ITEMS.map((item) => ({ item, rank: context.random() })).sort((a, b) => a.rank - b.rank);
         await Promise.all(shuffled.map(({ item }) => send('reserve', `${id} reserves ${item}`)));
-        const amount = context.random() < 0.8 ? 100 : 120;
-        await send('debit', `${id} pays ${amount} for ${quote}`);
+        const pay = (amount: number): Promise<number> => send('debit', `${id} pays ${amount} for ${quote}`).then(() => amount);
+        const [first, other] = context.random() < 0.8 ? [100, 120] : [120, 100];
+        // An order that began with the rare amount would otherwise need more tries than a run has time for.
+        const amount = await pay(first).catch((error: { code?: string }) =>
+          error.code === 'ASK_CHANGED' && context.random() < 0.7 ? pay(other) : Promise.reject(error),
+        );
         if (context.random() < 0.4) throw new Error('the mail service is down');
         await entity.save({ quote, amount });
       },

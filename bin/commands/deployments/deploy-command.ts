@@ -59,6 +59,7 @@ async function deploy(module: string, flags: DeployFlags): Promise<void> {
   const options = {
     ...fields,
     ...constraints,
+    ...(Number(flags.gpus) === 0 && { resources: { ...fields.resources, gpu: undefined } }),
     anyPool,
     ...(retryFor !== undefined && { retryForSeconds: parseSeconds(retryFor, '--retry-for', MAX_RETRY_DAYS) }),
     ...(skipTrial && { skipTrial }),

@@ -61,11 +61,11 @@ export function deploymentMethods(connection: Connection, tables: Tables): Deplo
           revoked: apiKeys.filter((id) => !valid.has(id)),
         };
       }),
-    pruneCalls: (id, before, limit) =>
+    pruneCalls: (id, before, limit, openRoots) =>
       connection.transaction('pruneCalls', async (tx) => {
         await tx.statement();
         const rows = deployments.get(id) ?? NO_ROWS;
-        const old = oldCalls(rows, before).slice(0, limit);
+        const old = oldCalls(rows, before, openRoots).slice(0, limit);
         for (const { key } of old) tx.remove(rows.calls, key);
         return old.length;
       }),

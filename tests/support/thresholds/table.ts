@@ -98,7 +98,7 @@ export const TESTED: readonly Tested[] = [
   ['agent/drivers/wasm/outbox.ts', 'STDOUT_BYTES', 'a module’s output takes several frames', `${WASM} › is complete and in order`],
   ['contract/jobs/comparator.ts', 'COMPARABLE_BYTES', 'results agree only if their bytes do', 'tests/unit/contract/jobs/comparator.test.ts › never for bytes'],
   ['sdk/client/results/json-array-file.ts', 'SMALL_BYTES', 'receipts are read line by line', 'tests/support/thresholds/comparisons.ts › each row of a long CSV file'],
-  ['sdk/workers/values.ts', 'MAX_CAUSES', 'an error says that it lacks causes', 'tests/unit/sdk/workers/values.test.ts › ends a chain of %i errors'],
+  ['sdk/workers/describe-thrown.ts', 'MAX_CAUSES', 'an error says that it lacks causes', 'tests/unit/sdk/workers/values.test.ts › ends a chain of %i errors'],
   ['actors/job/attempts/attempt-spec.ts', 'MESSAGE_BYTES', 'the list of a merge’s inputs is an object', 'tests/unit/actors/job/attempt-spec.test.ts › a merge of %i outputs'],
   ['actors/job/advice/unchanged-outputs.ts', 'MAX_CHECKED_SHARDS', 'a warning says that later shards were not checked', 'tests/unit/actors/job/unchanged-outputs.test.ts › a stale target of make'],
   ['sdk/client/retry/retry-job.ts', 'MAX_COMPARED_BYTES', 'a retry’s note does not name the changed files', 'tests/unit/sdk/client/retry/retry-job.test.ts › says that it uses the old files'],

@@ -183,7 +183,7 @@ describe('a deployment', () => {
     expect(await stateOf('large')).toBe(`["${'😀'.repeat(STATE_PREVIEW_LENGTH / 2 - 2)}…`);
     await call('a', 'forward');
     await host.advance(5_000);
-    expect(await listSetAside(views, SHOP, 0)).toMatchObject([{ id: 'other', payload: '[["a","1"]]' }]);
+    expect(await listSetAside(views, SHOP, 0)).toMatchObject([{ id: 'other', payload: '{"(Map)":[["a","(bigint 1)"]]}' }]);
     machine.answer = (report) => ({ ...report, steps: report.steps.map((step) => Object.assign(step, { state: 'AAAA' })) });
     await call('b', 'add', 'x');
     expect(await stateOf('b')).toBe('["x"]');

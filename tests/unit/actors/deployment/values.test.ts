@@ -1,6 +1,10 @@
+import { serialize } from 'node:v8';
+
 import { expect, it } from 'vitest';
 import { z } from 'zod';
 
+import { inexactNumberIn } from '#contract/deployments/inexact-number.ts';
+import { parseExactJson } from '#contract/inference/exact-json.ts';
 import { ask, createSystem, defineActor, type Entity, protocol, Refusal, stream, tell } from '#sdk/actors.ts';
 import { hostedDeployment } from '#tests/support/hosted-deployment.ts';
 import { deployForTest } from '#tests/support/test-deployment.ts';
@@ -18,8 +22,12 @@ const Cart = protocol('cart', {
   scribble: ask(),
   divide: ask<number, number>(),
   refuse: ask(),
+  refuseWith: ask<number | 'url'>(),
   fail: ask(),
   failElsewhere: ask(),
+  wrapFailure: ask(),
+  payElsewhere: ask(),
+  failOddly: ask(),
   pay: ask(Amount),
   tip: tell(Amount),
   now: ask<void, number>(),
@@ -48,10 +56,16 @@ const actor = defineActor({
       const cause = Object.assign(new Error('the quota'), { url: new URL('https://example.com') });
       throw Object.assign(new Refusal('LIMITED', 'too many', { retryAfterMs: 3_000, path: 'count', fix: 'wait', cause }), { left: 0n });
     },
+    refuseWith(length) {
+      throw Object.assign(new Refusal('BAD_ROWS', ''), { rows: length === 'url' ? new URL('https://example.com') : 'x'.repeat(length) });
+    },
     fail() {
       throw Object.assign(new TypeError('fetch failed', { cause: new Error('expired certificate') }), { token: 'secret' });
     },
-    failElsewhere: () => entity.get(Cart, 'other').fail(),
+    failElsewhere: () => entity.save('debited').then(() => entity.get(Cart, 'other').fail()),
+    wrapFailure: () => entity.get(Cart, 'other').fail().catch((cause: unknown) => Promise.reject(new Refusal('FAILED', '', { cause }))), // prettier-ignore
+    payElsewhere: () => entity.save('paid').then(() => entity.get(Cart, 'other').pay({} as never)),
+    failOddly: () => Promise.reject(Object.assign(new Error('', { cause: new Error('status 400') }), { message: { name: 'taken' } })),
     pay: (payment) => entity.save(payment).then(() => payment),
     tip: (payment) => entity.save(payment),
     now: () => context.clock.now(),
@@ -81,6 +95,55 @@ it('accepts a repeated call whose equal payload has other bytes', async () => {
   const send = (payload: unknown) => cart.echo(payload, { idempotencyKey: 'k' });
   expect(await send({ a: 1n, b: 2 })).toEqual(await send({ b: 2, a: 1n }));
   await expect(send({ a: 2n, b: 2 })).rejects.toMatchObject({ code: 'CONFLICT' });
+  const sendJson = (payload: unknown) => cart.echo(payload, { idempotencyKey: 'json' });
+  expect(await sendJson({ b: 2, a: 1 })).toEqual(await sendJson({ a: 1, b: 2 }));
+});
+
+const cloneOf = (...parts: Uint8Array[]): string => `~${Buffer.concat(parts).toString('base64')}`;
+const LONG = serialize(Object.assign([], { length: 30_000_000 }));
+
+it.each([
+  ['a long empty array', cloneOf(LONG), 'too sparse'],
+  ['such an array behind the value', cloneOf(serialize(1), LONG.subarray(2), Buffer.from('\0errors')), 'too sparse'],
+  ['objects with one high index', cloneOf(serialize(new Set(Array.from({ length: 1_000 }, () => ({ 1_000: 0 }))))), 'too sparse'],
+  ['nested arrays that claim elements', cloneOf(Buffer.from(`ff0f${'41ff7f'.repeat(900)}${'30'.repeat(20_000)}`, 'hex')), 'too sparse'],
+  ['a part that is doubled 60 times', cloneOf(serialize(Array.from({ length: 60 }).reduce((inner) => [inner, inner], 1n))), 'too large'],
+  ['a truncated clone', cloneOf(serialize(['abc']).subarray(0, -3)), 'damaged'],
+  ['another format', cloneOf(Buffer.from('ff0130', 'hex')), 'damaged'],
+  ['broken JSON', '{"a":', 'damaged'],
+])('refuses a payload before a worker decodes it: %s', async (_, text, reason) => {
+  const { send } = await hostedDeployment({ actor });
+  const calls = [
+    { message: 'echo', encoded: { text } },
+    { message: 'tip', encoded: { text } },
+    { message: 'echo', payload: 1 },
+  ];
+  const error = { code: 'BAD_REQUEST', message: expect.stringContaining(reason), path: expect.stringMatching(/^payload/) };
+  expect(await send('a', calls)).toEqual({ outcomes: [{ error }, { error }, { reply: 1 }] });
+});
+
+it('gives the SDK status 400 for a sparse array', async () => {
+  const cart = (await deployForTest({ actor })).get(Cart, 'a');
+  await expect(cart.echo({ list: Object.assign([], { length: 1e5 }) })).rejects.toMatchObject({ status: 400, path: 'payload.list' });
+});
+
+it('shows no unsaved change of a copy that an earlier turn has read', async () => {
+  const Keeper = protocol('keeper', { put: ask(), keep: ask(), change: ask(), read: ask<void, unknown>() });
+  const keeper = defineActor({
+    protocol: Keeper,
+    start(_, entity: Entity<number[]>) {
+      let kept: number[] | undefined;
+      return {
+        put: () => entity.save([1]),
+        keep: () => void (kept = entity.state),
+        change: () => void kept?.push(2),
+        read: () => entity.state,
+      };
+    },
+  });
+  const ref = (await deployForTest({ keeper })).get(Keeper, 'a');
+  await Promise.all([ref.put(), ref.keep(), ref.change()]);
+  expect(await ref.read()).toEqual([1]);
 });
 
 it('fails a turn whose reply JSON would falsify, and refuses a number that JSON cannot pass on', async () => {
@@ -91,6 +154,12 @@ it('fails a turn whose reply JSON would falsify, and refuses a number that JSON 
   });
   await expect(call('a', 'put', [Infinity])).rejects.toMatchObject({ code: 'BAD_REQUEST', path: 'payload' });
   expect(await call('a', 'read')).toEqual({ reply: 2 });
+});
+
+it('refuses a rounded integer in any notation', () => {
+  const isRefused = (json: string): boolean => inexactNumberIn(parseExactJson(json)) !== undefined;
+  expect(['9007199254740993', '9007199254740993.0', '9.007199254740993e15'].filter((json) => !isRefused(json))).toEqual([]);
+  expect(['9007199254740992.0', '6.02e23', '0.1234567890123456789', '1.0'].filter(isRefused)).toEqual([]);
 });
 
 it('gives clients and entities the details of a refusal, and only entities the fields of a crash', async () => {
@@ -109,10 +178,33 @@ it('gives clients and entities the details of a refusal, and only entities the f
   }
   expect(await cart.relay({ message: 'fail' })).toMatchObject({ code: 'ACTOR_CRASHED', cause: { token: 'secret', cause: { message: 'expired certificate' } } }); // prettier-ignore
   await expect(cart.failElsewhere()).rejects.not.toHaveProperty('cause');
+  expect(await cart.read()).toBeUndefined();
   await cart.put(1);
   const crash: unknown = await cart.fail().catch((thrown: unknown) => thrown);
   expect(crash).toEqual(new Refusal('ACTOR_CRASHED', "cart/a crashed while it handled 'fail': fetch failed: expired certificate"));
   expect((await grid.entity('cart', 'a')).lastCrash?.error).toContain('caused by Error: expired certificate');
+});
+
+it('hides the fields of a crash that a refusal wraps, and crashes with an uncaught bad ask or an odd error', async () => {
+  const cart = (await deployForTest({ actor })).get(Cart, 'a');
+  const { cause } = (await cart.wrapFailure().catch((thrown: unknown) => thrown)) as Refusal;
+  expect([(cause as Refusal).code, 'cause' in (cause as Refusal)]).toEqual(['ACTOR_CRASHED', false]);
+  await expect(cart.payElsewhere()).rejects.toThrow("'payElsewhere': cart/other refused the payload of 'pay'");
+  await expect(cart.failOddly()).rejects.toThrow("{ name: 'taken' }: status 400");
+  expect(await cart.read()).toBeUndefined();
+});
+
+it('sends the fields of a refusal exactly, or crashes with the cause', async () => {
+  const cart = (await deployForTest({ actor })).get(Cart, 'a');
+  await expect(cart.refuseWith(100_000)).rejects.toHaveProperty('rows.length', 100_000);
+  await expect(cart.refuseWith(300_000)).rejects.toThrow('at most 256 KiB');
+  await expect(cart.refuseWith('url')).rejects.toThrow('refusal.rows is an instance of URL');
+});
+
+it('marks what JSON cannot hold in the text of a state', async () => {
+  const grid = await deployForTest({ actor });
+  await grid.get(Cart, 'a').put([NaN, 5n, new Set([1])]);
+  expect((await grid.entity('cart', 'a')).state).toBe('["(number NaN)","(bigint 5)",{"(Set)":[1]}]');
 });
 
 it('refuses a bad payload without a turn and without using up its key, and sets a bad tell aside', async () => {

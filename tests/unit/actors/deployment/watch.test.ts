@@ -59,7 +59,8 @@ it('ends with its signal, for an unknown kind, and with the deployment', async (
   await Promise.all([next(stopped), next(open)]);
   const waiting = next(stopped);
   stop.abort(new Error('enough'));
-  await expect(waiting).rejects.toThrow('enough');
+  await waiting;
+  expect(await stopped.next()).toEqual({ done: true, value: undefined });
   await expect(next(grid.watch('hall', 'a'))).rejects.toThrow('has no kind hall');
   await grid.close();
   await expect(next(open)).rejects.toMatchObject({ code: 'NOT_FOUND' });

@@ -1,0 +1,35 @@
+import type { Outcome, StepRequest } from '#contract/deployments/turns.ts';
+
+/**
+ * The failed asks and steps of a turn. If a later ask or step takes effect, it may be a fallback or a compensation. So the failure is stored
+ * with it, and a retry takes the same branch. A turn that crashes with the failure itself asks for another try of what has failed.
+ */
+export class HandledFailures {
+  readonly #all: { readonly key: string; readonly error: unknown; readonly outcome: Outcome }[] = [];
+  #taken = 0;
+
+  get count(): number {
+    return this.#all.length;
+  }
+
+  add(key: string, error: unknown, outcome: Outcome): void {
+    this.#all.push({ key, error, outcome });
+  }
+
+  /** The requests that store the first `count` failures, unless they have been made. */
+  take(count: number): StepRequest[] {
+    const taken = this.#all.slice(this.#taken, count);
+    this.#taken += taken.length;
+    return taken.map(({ key, outcome }) => ({ key, outcome }));
+  }
+
+  /** The keys of the failures that are this error, one of its causes, or in an `AggregateError` among those. */
+  keysIn(thrown: unknown): string[] {
+    const errors = new Set([thrown]);
+    for (const error of errors) {
+      if (error instanceof Error && 'cause' in error) errors.add(error.cause);
+      if (error instanceof AggregateError) for (const one of error.errors) errors.add(one);
+    }
+    return this.#all.flatMap(({ key, error }) => (errors.has(error) ? key : []));
+  }
+}
