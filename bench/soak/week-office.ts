@@ -151,6 +151,7 @@ export async function openOffice(stack: AsyncDisposableStack, logs: Logs): Promi
   for (const name of [...agents.keys(), 'joined']) await admin(`corpgrid devices set ${name} --pools office`);
   await grid.client.createPool({ name: 'servers', tenants: ['*'] });
   await admin('corpgrid devices set server --pools office,servers');
+  for (const tenant of Object.keys(PEOPLE)) await admin(`corpgrid tenants set ${tenant} --create`);
   await grid.client.createPool({ name: 'spare', tenants: Object.keys(PEOPLE) });
   const { key: autoscalerKey } = await grid.client.createKey({ name: 'spare', role: 'autoscaler', pool: 'spare' });
   function startAutoscaler(): void {

@@ -16,6 +16,9 @@ describeRealGridUi('device pools', (ui) => {
     await dialog.getByRole('textbox', { name: 'Name' }).fill('finance');
     await dialog.getByLabel('Admitted tenants').fill('default, audit');
     await click(page, 'Create the pool');
+    await dialog.getByText('no tenant audit').waitFor();
+    await client.put('/api/tenants/audit', {});
+    await click(page, 'Create the pool');
     await page.getByRole('row', { name: /finance audit, default/ }).waitFor();
 
     await page.getByRole('tab', { name: 'Tenants' }).click();

@@ -211,6 +211,7 @@ it(
   'a site’s cache fetches an object once, a wrong chunk of it changes no result, and no canary leaves the pool or outlives its job',
   { timeout: 120_000 },
   async () => {
+    await cli('tenants', 'set', 'other', '--create');
     await cli('pools', 'create', 'lab', '--tenants', 'other');
     await grid.client.changePool('lab', { peers: true });
     const outsider = await machine('outsider', 'lab', { slots: 0, more: ['--peers', '127.0.0.1:0'] });

@@ -90,6 +90,8 @@ it('serves a tenant’s prompts and a job’s own calls of models only in their 
   expect(await loadedOn('both')).toEqual([inside.device]);
 
   // The tenant `lab` is not bound, so only the job's own pool keeps its call from the machine that has the model `tiny`.
+  expect((await grid.corpgrid('pools', 'set', 'finance', '--tenants', 'finance,lbs')).stderr).toContain('there is no tenant lbs');
+  await cli('tenants', 'set', 'lab', '--create');
   await cli('pools', 'set', 'finance', '--tenants', 'finance,lab');
   const { key: labKey } = await grid.client.createKey({ name: 'bob', tenant: 'lab', role: 'submitter' });
   const lab = await connect({ url: grid.url, key: labKey });

@@ -35,15 +35,14 @@ function printPools(pools: readonly PoolSummary[]): void {
   for (const pool of pools) for (const [name, words] of settingWords(POOL_SETTINGS, pool)) print(`${name} in pool ${pool.name}: ${words}`);
 }
 
-/** Admitting a tenant does not keep its work in the pool, and a mistyped tenant is no error, so the admin is told of both. */
+/** Admitting a tenant does not keep its work in the pool, so the admin is told how to. */
 async function printAdmission(client: GridClient, pool: PoolSummary): Promise<void> {
   const { name, tenants } = pool;
   printPools([pool]);
   if (tenants.length === 0) note(`it gets no work until it admits a tenant: ${CLI} pools set ${name} --tenants A,B`);
   const known = new Map((await client.tenants()).map((tenant) => [tenant.name, tenant]));
   for (const tenant of tenants.filter((one) => one !== ALL_TENANTS)) {
-    if (!known.has(tenant)) note(`there is no tenant ${tenant} yet`);
-    else if (known.get(tenant)?.pools === undefined)
+    if (known.get(tenant)?.pools === undefined)
       note(`the work of ${tenant} also runs on devices in no pool; to keep it here: ${CLI} tenants set ${tenant} --pools ${name}`);
   }
 }

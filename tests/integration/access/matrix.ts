@@ -199,8 +199,8 @@ export const ROUTES: Readonly<Record<string, Row>> = {
   'POST /api/devices/:id/revoke': { access: 'admin', of: (scene) => the.spareDevice(scene) },
 
   'GET /api/pools': { access: 'anyKey' },
-  'POST /api/pools': { access: 'admin', body: () => ({ name: randomUUID(), tenants: ['a'] }) },
-  'PUT /api/pools/:name': { access: 'admin', of: the.pool, body: { tenants: ['b'], limits: { cores: 2, hours: 'Sat-Sun' } } },
+  'POST /api/pools': { access: 'admin', body: () => ({ name: randomUUID(), tenants: ['default'] }) },
+  'PUT /api/pools/:name': { access: 'admin', of: the.pool, body: { tenants: ['*'], limits: { cores: 2, hours: 'Sat-Sun' } } },
   'POST /api/pools/:name/autoscale': { access: 'admin', of: the.pool, body: { run: randomUUID(), max: 1, isFailing: false } },
   'POST /api/pools/:name/tokens': { access: 'admin', of: the.pool, body: { max: 1_000, ttlSeconds: 60 } },
   'POST /api/pools/:name/tokens/revoke': { access: 'admin', of: the.pool, body: { id: 'a' } },

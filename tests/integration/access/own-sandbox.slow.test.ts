@@ -184,6 +184,7 @@ it('another agent gets commands only while its pool has a single tenant', async 
   const running = await submit(grid.client, { run: ['sleep', '600'] });
   const attempts = async () => (await grid.client.devices())[0]?.running;
   await expect.poll(async () => [(await grid.client.job(running)).counts.leased, await attempts()]).toEqual([1, 1]);
+  await grid.client.put('/api/tenants/lab', {});
   expect(await grid.corpgrid('pools', 'set', 'own', '--tenants', 'default,lab')).toMatchObject({ code: 0 });
   await expectWait(grid, running, /only in a pool of a single tenant.*corpgrid pools create/);
   expect(await attempts()).toBe(0);

@@ -114,12 +114,12 @@ export const OF_DEVICES: Decisions = {
 
 export const OF_POOLS: Decisions = {
   async 'POST /api/pools'({ name }, decide) {
-    const pool = { name: name(), tenants: [name()] };
+    const pool = { name: name(), tenants: ['default'] };
     await decide([], pool);
     return lists('/api/pools', pool);
   },
   async 'PUT /api/pools/:name'(scene, decide) {
-    const [name, change] = [await newPool(scene), { tenants: [scene.name()], limits: { cores: scene.int(1, 64) } }];
+    const [name, change] = [await newPool(scene), { tenants: ['*'], limits: { cores: scene.int(1, 64) } }];
     await decide([name], change);
     return lists('/api/pools', { name, ...change });
   },

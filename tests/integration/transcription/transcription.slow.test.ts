@@ -364,6 +364,7 @@ describe('a transcription', () => {
   });
 
   it('runs only in the pools of its model', async () => {
+    await grid.client.put('/api/tenants/legal', {});
     await grid.client.createPool({ name: 'legal', tenants: ['legal'] });
     await grid.client.configureModel(MODEL, { pools: ['legal'] });
     await expect(transcribe(short.file)).rejects.toMatchObject({ status: 403, message: expect.stringContaining('legal') });
