@@ -250,9 +250,9 @@ export interface Store
   recordModels(models: readonly ModelRow[], at: number): Promise<void>;
   /** When each of these models was first recorded, in the same order; 0 if it never was. */
   modelsFirstSeen(models: readonly Pick<ModelRow, 'name' | 'sha256'>[]): Promise<readonly number[]>;
-  /** For each name of an upstream's model, the hash that was recorded first. The lowest wins a tie. */
-  firstUpstreamModels(): Promise<ReadonlyMap<string, string>>;
-  /** Forgets the other upstream models of this name, so that this one has had it first. */
+  /** For each name that agents have offered, the hash that was recorded first. The lowest wins a tie. */
+  firstOfferedModels(): Promise<ReadonlyMap<string, string>>;
+  /** Forgets the other models of this name, so that this one has had it first. */
   forgetNamesakes(model: Pick<ModelRow, 'name' | 'sha256'>): Promise<void>;
   /** Omitted limits stay unchanged. */
   setKeyLimits(key: string, limits: Partial<KeyLimits>): Promise<void>;

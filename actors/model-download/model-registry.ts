@@ -5,6 +5,7 @@ import type { Services } from '#actors/services.ts';
 import { chunkCount, HASH_BYTES } from '#actors/services/models/chunk-hashes.ts';
 import { recentMachines } from '#actors/services/models/engine-support.ts';
 import { inspectStoredAdapter, inspectStoredModel, inspectStoredProjector } from '#actors/services/models/inspect-object.ts';
+import { checkNewName } from '#actors/services/models/name-checks.ts';
 import { claimObjects } from '#actors/services/ownership/claim-objects.ts';
 import { requirePools } from '#actors/services/pools/require-pools.ts';
 import { keepBytes, wantObject } from '#actors/services/storage/want-object.ts';
@@ -81,7 +82,8 @@ export class ModelRegistry {
     const base = await this.baseOf({ base: of, scale });
     const files = base === null ? await this.#partsOfModel(file) : await this.#partsWithAdapter(base, file, scale ?? 1);
     const known = await this.find(name);
-    // A known name may belong to another file, whose limits must stay.
+    if (known !== undefined && known.sha256 !== files.sha256) throw nameTaken(name);
+    // A known name may have another adapter, whose limits must stay.
     if (known === undefined) await this.checkName(name).then(() => this.limit(wanted));
     const projector = known?.projector ?? base?.projector;
     const row = {
@@ -100,9 +102,9 @@ export class ModelRegistry {
     return row;
   }
 
-  /** @throws GridError CONFLICT if the name of a new model is another's alias */
-  async checkName(name: string): Promise<void> {
-    checkNoAlias(name, await refuseWhileUnavailable(() => this.#services.store.listModelSettings()));
+  /** @throws as `checkNewName` */
+  checkName(name: string): Promise<void> {
+    return checkNewName(this.#services.store, this.#models(), name);
   }
 
   /** @throws GridError NOT_FOUND */
@@ -312,14 +314,6 @@ export function checkContext({ contextLength }: GgufHeader, contextSize: number 
     path: 'contextSize',
     fix: `ask for a context of at most ${contextLength} tokens`,
   });
-}
-
-/** @throws GridError CONFLICT */
-export function checkNoAlias(name: string, all: readonly ModelSettingsRow[]): void {
-  const owner = all.find(({ settings }) => settings.aliases.includes(name))?.name;
-  if (owner === undefined) return;
-  const fix = `choose another name, or first remove the alias with \`corpgrid models set ${owner} --alias ...\``;
-  throw new GridError('CONFLICT', `${name} is an alias of ${owner}`, { path: 'name', fix });
 }
 
 export function nameTaken(name: string): GridError {

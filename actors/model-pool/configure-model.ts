@@ -1,10 +1,12 @@
 import { SLOW_ASK } from '#actors/ask-deadlines.ts';
 import type { Services } from '#actors/services.ts';
 import { checkLoadable } from '#actors/services/models/model-need.ts';
+import { ownerOfAlias } from '#actors/services/models/name-checks.ts';
 import { requirePools } from '#actors/services/pools/require-pools.ts';
 import { generatesText } from '#contract/inference/model-kind.ts';
 import { DEFAULT_SETTINGS, minReplicasOf, type ModelSettings, SamplingDefaults } from '#contract/inference/model-settings.ts';
 import { type ConfigureModel, UPSTREAM_SIZE } from '#contract/inference/models.ts';
+import { areNamesakes } from '#contract/inference/name-rules.ts';
 import { sortedNames } from '#contract/pools/pool-rules.ts';
 import { refuseWhileUnavailable } from '#runtime/database/connection-errors.ts';
 import { GridError } from '#runtime/errors.ts';
@@ -52,6 +54,12 @@ export async function configureModel(
   if (change.template != null && found?.model.size === UPSTREAM_SIZE)
     throw new GridError('BAD_REQUEST', `an upstream applies the chat template of ${name}`, {
       path: 'template',
+      fix: 'set it on that server',
+    });
+  const { topK, minP, repetitionPenalty } = change.sampling ?? {};
+  if (found?.takesSampling === false && (topK || minP || (repetitionPenalty ?? 1) !== 1))
+    throw new GridError('BAD_REQUEST', `the server of ${name} takes no top_k, min_p or repetition penalty`, {
+      path: `sampling.${topK ? 'topK' : minP ? 'minP' : 'repetitionPenalty'}`,
       fix: 'set it on that server',
     });
   if (change.fallback != null) checkFallback(name, change.fallback, known);
@@ -145,12 +153,12 @@ function checkFallback(name: string, given: string, known: readonly FoundModel[]
 
 function checkAliases(name: string, aliases: readonly string[], served: readonly string[], all: readonly ModelSettingsRow[]): void {
   for (const alias of aliases) {
-    if (served.includes(alias))
+    if (served.some((other) => other === alias || (other !== name && areNamesakes(other, alias))))
       throw new GridError('CONFLICT', `${alias} cannot be an alias, because a model has that name`, {
         path: 'aliases',
         fix: 'choose another alias',
       });
-    const owner = all.find((row) => row.name !== name && row.settings.aliases.includes(alias))?.name;
+    const owner = ownerOfAlias(alias, name, all);
     if (owner === undefined) continue;
     throw new GridError('CONFLICT', `${alias} is already an alias of ${owner}`, {
       path: 'aliases',

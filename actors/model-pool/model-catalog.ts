@@ -8,6 +8,7 @@ import type { ServerTraits } from '#contract/inference/model-server.ts';
 import { DEFAULT_SETTINGS, type ModelSettings, permits } from '#contract/inference/model-settings.ts';
 import { hasPassed, type ModelTrial } from '#contract/inference/model-trial.ts';
 import { UPSTREAM_SIZE, UPSTREAM_CONTEXT } from '#contract/inference/models.ts';
+import { areNamesakes, isReservedName } from '#contract/inference/name-rules.ts';
 import { abilitiesFrom, type ServerAbility } from '#contract/inference/server-abilities.ts';
 import type { ActorDefinition, Context } from '#runtime/actor/actor.ts';
 import { sha256 as sha256Of } from '#runtime/identity/digest.ts';
@@ -32,7 +33,7 @@ import { variantsOf, withLargestContext } from './server-variants.ts';
 
 export interface ModelsArgs {
   readonly services: Services<
-    | 'firstUpstreamModels'
+    | 'firstOfferedModels'
     | 'listModelServers'
     | 'saveServerTraits'
     | 'listModelSettings'
@@ -77,8 +78,8 @@ interface Entry {
  * The pool and the settings of each model name.
  *
  * A name refers to one file: the one that the grid stores, or else the one that a connected device offered first. Another file offered
- * under the same name gets a hash prefix appended, and takes the name once no device has the first file. So does a file whose name is
- * another model's alias. The name with the hash prefix never refers to another file.
+ * under the same name gets a hash prefix appended. So does a file whose name is reserved, or another model's alias. Once no device has the
+ * first file, the second takes the name, which is refused until an admin confirms that. The name with the prefix never means another file.
  */
 export class ModelCatalog {
   readonly #context: Context<typeof ModelsProtocol>;
@@ -89,8 +90,8 @@ export class ModelCatalog {
   readonly #offers = new Map<string, Offer>();
   /** By model name, also of models that nobody offers now. */
   readonly #settings = new Map<string, ModelSettings>();
-  /** The hash of the first upstream model that has ever had each name. */
-  #firstUpstreams = new Map<string, string>();
+  /** The hash of the first model that agents have offered under each name. */
+  #firstOffered = new Map<string, string>();
   #poolsStarted = 0;
 
   constructor(context: Context<typeof ModelsProtocol>, args: ModelsArgs, serving: ReadonlyMap<string, ServingDevice>) {
@@ -151,8 +152,8 @@ export class ModelCatalog {
   }
 
   /** The store's order replaces the one in which this coordinator has seen them. */
-  firstUpstreams(recorded: ReadonlyMap<string, string>): void {
-    this.#firstUpstreams = new Map([...this.#firstUpstreams, ...recorded]);
+  firstOffered(recorded: ReadonlyMap<string, string>): void {
+    this.#firstOffered = new Map([...this.#firstOffered, ...recorded]);
   }
 
   stored(row: StoredModelRow): void {
@@ -208,7 +209,7 @@ export class ModelCatalog {
     servers: readonly ModelServerRow[],
     firsts: ReadonlyMap<string, string>,
   ): void {
-    this.firstUpstreams(firsts);
+    this.firstOffered(firsts);
     const kept = new Set([...models.map(({ name }) => name), ...servers.map(({ order }) => order.model)]);
     for (const [name, entry] of this.#pools) if ((entry.server ?? entry.stored) !== null && !kept.has(name)) this.removed(name);
     for (const name of this.#settings.keys())
@@ -273,8 +274,7 @@ export class ModelCatalog {
     const hasOtherProjector = stored !== null && first?.stored?.projector?.sha256 !== stored.projector?.sha256;
     if (first?.model.sha256 === sha256 && !isChanged && !hasOtherProjector) return first;
     const second = hashedName(name, sha256);
-    const isTaken =
-      first === undefined ? this.#settings.values().some(({ aliases }) => aliases.includes(name)) : this.#isStoredOrOffered(first);
+    const isTaken = first === undefined ? isReservedName(name) || this.#isAlias(name) : this.#isStoredOrOffered(first);
     if (stored === null && isTaken) return this.#pools.get(second) ?? this.#open({ ...wanted, name: second }, null);
     const former = [this.#pools.get(name), this.#pools.get(second)];
     this.#pools.delete(second);
@@ -282,6 +282,10 @@ export class ModelCatalog {
     for (const one of former) one?.ref.close({ successor: entry.ref, isReload: one.model.sha256 === sha256 });
     this.#offerAgain(name);
     return entry;
+  }
+
+  #isAlias(name: string): boolean {
+    return this.#settings.entries().some(([owner, { aliases }]) => owner !== name && aliases.some((alias) => areNamesakes(alias, name)));
   }
 
   /** Assigns the offered models of this name their names again. */
@@ -325,7 +329,7 @@ export class ModelCatalog {
       const { name, sha256, size, contextSize, images, kind, isContextAssumed } = offered;
       const model = { name, sha256, size, contextSize };
       const entry = this.#entryOf(model);
-      if (size === UPSTREAM_SIZE && !this.#firstUpstreams.has(name)) this.#firstUpstreams.set(name, sha256);
+      if (!this.#firstOffered.has(name)) this.#firstOffered.set(name, sha256);
       entry.kind ??= kind;
       const same = [...this.#offers.values()].flatMap(({ models }) => models.filter((one) => isServedBy(one, entry.model)));
       entry.weights = variantsOf(same).weights.toSorted().join() || undefined;
@@ -391,12 +395,13 @@ export class ModelCatalog {
     return [...this.#offers.values()].flatMap(({ device, models }) => (permits(limits, this.#serving.get(device) ?? {}) ? models : []));
   }
 
-  #fixedNameOf({ model: { name, sha256, size }, server, stored }: Entry): string | undefined {
+  #fixedNameOf({ model: { name, sha256 }, server, stored }: Entry): string | undefined {
     if ((server ?? stored) !== null) return undefined;
-    const isNamesake = (offered: OfferedModel): boolean => offered.name === name && offered.sha256 !== sha256 && !offered.replica;
-    // A new file under a known name is an ordinary update, but a new id of an upstream may be another publisher's model.
-    const isFirst = size !== UPSTREAM_SIZE || (this.#firstUpstreams.get(name) ?? sha256) === sha256;
-    return isFirst && !this.#permittedOffers(name).some(isNamesake) ? undefined : hashedName(name, sha256);
+    const isNamesake = (other: ModelRow): boolean => areNamesakes(other.name, name) && other.sha256 !== sha256;
+    const offered = this.#permittedOffers(name).filter(({ replica }) => !replica);
+    const own = this.#pools.values().flatMap((entry) => ((entry.server ?? entry.stored) === null ? [] : [entry.model]));
+    const isFirst = (this.#firstOffered.get(name) ?? sha256) === sha256;
+    return isFirst && !offered.some(isNamesake) && !own.some(isNamesake) ? undefined : hashedName(name, sha256);
   }
 
   #foundOf(entry: Entry): FoundModel {

@@ -2,7 +2,6 @@ import { isDeepStrictEqual } from 'node:util';
 
 import { answerWhenDone } from '#actors/answer-when-done.ts';
 import { ASK } from '#actors/ask-deadlines.ts';
-import { UPSTREAM_SIZE } from '#contract/inference/models.ts';
 import { haveSamePools } from '#contract/pools/pool-rules.ts';
 import { defineActor } from '#runtime/actor/actor.ts';
 import type { ModelRow } from '#store/rows.ts';
@@ -40,7 +39,7 @@ export const modelsActor = defineActor({
 
     async function readStore(): Promise<Parameters<ModelCatalog['replaceStored']>> {
       const { store } = services;
-      return Promise.all([store.listStoredModels(), store.listModelSettings(), store.listModelServers(), store.firstUpstreamModels()]);
+      return Promise.all([store.listStoredModels(), store.listModelSettings(), store.listModelServers(), store.firstOfferedModels()]);
     }
 
     /** Cancels the jobs of removed or replaced servers whose coordinator ended before them. They get one check's time for their replies. */
@@ -60,7 +59,7 @@ export const modelsActor = defineActor({
       context.pipe(cancelOrphans(), () => {});
     });
 
-    async function record(models: readonly ModelRow[]): Promise<[firstSeen: readonly number[], upstreams: ReadonlyMap<string, string>]> {
+    async function record(models: readonly ModelRow[]): Promise<[firstSeen: readonly number[], firsts: ReadonlyMap<string, string>]> {
       const { store } = services;
       const at = context.clock.wall();
       // Of namesakes in one offer, the first has got the name.
@@ -70,8 +69,7 @@ export const modelsActor = defineActor({
         at,
       );
       if (later.length > 0) await store.recordModels(later, at + 1);
-      const hasUpstreams = models.some(({ size }) => size === UPSTREAM_SIZE);
-      return Promise.all([store.modelsFirstSeen(models), hasUpstreams ? store.firstUpstreamModels() : new Map()]);
+      return Promise.all([store.modelsFirstSeen(models), models.length > 0 ? store.firstOfferedModels() : new Map()]);
     }
 
     return {
@@ -82,9 +80,9 @@ export const modelsActor = defineActor({
         const models = offer.models.filter(({ replica }) => replica === undefined);
         context.pipe(record(models), (result) => {
           if (!result.ok) return services.log.warn({ error: result.error }, 'models not recorded');
-          const [firstSeen, upstreams] = result.value;
+          const [firstSeen, firsts] = result.value;
           for (const [index, model] of models.entries()) catalog.firstSeen(model, firstSeen[index] ?? 0);
-          catalog.firstUpstreams(upstreams);
+          catalog.firstOffered(firsts);
         });
       },
       serving(device) {

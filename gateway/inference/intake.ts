@@ -8,12 +8,13 @@ import type { Principal } from '#actors/tenant/tenant.protocol.ts';
 import { type ChatImage, USUAL_IMAGE_TOKENS } from '#contract/inference/chat-image.ts';
 import { generatesText } from '#contract/inference/model-kind.ts';
 import { UPSTREAM_SIZE } from '#contract/inference/models.ts';
+import { otherSpelling } from '#contract/inference/name-rules.ts';
 import { GridError } from '#runtime/errors.ts';
 
 import type { GatewayArgs } from '../context.ts';
 import type { AdmissionControl, Admitted } from './admission.ts';
 import { ModelRefused, modelNotFound } from './errors.ts';
-import { checkOneModel, isSameName, mayCall, otherSpelling, withAliases } from './model-names.ts';
+import { checkOneModel, isSameName, mayCall, withAliases } from './model-names.ts';
 
 /** Rate limits assume at most this many output tokens until the real count is known. */
 const MAX_ESTIMATED_OUTPUT_TOKENS = 1_024;

@@ -1,19 +1,8 @@
 import type { FoundModel } from '#actors/model-pool/model-pool.protocol.ts';
 import type { Principal } from '#actors/tenant/tenant.protocol.ts';
 import { isInScope } from '#contract/api/access.ts';
+import { withTag } from '#contract/inference/name-rules.ts';
 import { GridError } from '#runtime/errors.ts';
-
-const LATEST = ':latest';
-
-/** In Ollama's API a name without a tag has the tag `latest`. */
-export function withTag(name: string): string {
-  return name.includes(':') ? name : `${name}${LATEST}`;
-}
-
-/** The same name with or without the tag `latest`; the name itself if it has another tag. */
-export function otherSpelling(name: string): string {
-  return name.endsWith(LATEST) ? name.slice(0, -LATEST.length) : withTag(name);
-}
 
 /** Ollama ignores letter case, and its default registry and namespace. */
 export function isSameName(one: string, other: string): boolean {

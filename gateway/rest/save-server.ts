@@ -1,9 +1,9 @@
-import { checkNoAlias } from '#actors/model-download/model-registry.ts';
 import { isDeepStrictEqual } from 'node:util';
 
 import { checkPools } from '#actors/job/job-pools.ts';
 import { checkLocalSandbox } from '#actors/job/local-agent-work.ts';
 import { admitSpec } from '#actors/job/submission-service.ts';
+import { checkNewName } from '#actors/services/models/name-checks.ts';
 import type { Principal } from '#actors/tenant/tenant.protocol.ts';
 import { NO_TIME_LIMIT } from '#contract/inference/model-server.ts';
 import type { ServeModel } from '#contract/inference/serve-model.ts';
@@ -39,7 +39,7 @@ export async function saveServer(
   await checkLocalSandbox(services, { ...spec, server: { order, purpose: { claimant: 'job', limits: {} } } });
   await admitSpec(services, spec, { tenant, uploader: by.tenant, owner: by.name }, createdAt);
 
-  checkNoAlias(name, await store.listModelSettings());
+  await checkNewName(store, models, name);
   const definition: unknown = JSON.parse(JSON.stringify([spec, tenant, by.keyId, port, startSeconds, idleSeconds]));
   const same = (await store.listModelServers()).find(
     (row) =>

@@ -1,5 +1,5 @@
 import { SLOW_ASK } from '#actors/ask-deadlines.ts';
-import { checkLoadSettings } from '#actors/model-pool/configure-model.ts';
+import { checkLoadSettings, configureModel } from '#actors/model-pool/configure-model.ts';
 import { previewOf } from '#actors/model-pool/model-fit.ts';
 import { GridError } from '#runtime/errors.ts';
 
@@ -42,10 +42,10 @@ export function storedModelRoutes(serve: Serve, { models, modelDownloads, servic
     return pull;
   });
 
-  /** Forgets the upstream model that has had this name before the present one. Returns whether there was one. */
+  /** Forgets the model that has had this name before the present one. Returns whether there was one. */
   async function forgetReplaced(name: string): Promise<boolean> {
     const found = await models.find(name, SLOW_ASK);
-    const first = (await services.store.firstUpstreamModels()).get(name);
+    const first = (await services.store.firstOfferedModels()).get(name);
     if (found?.fixedName === undefined || first === undefined || first === found.model.sha256) return false;
     await services.store.forgetNamesakes(found.model);
     models.reload();
@@ -53,11 +53,20 @@ export function storedModelRoutes(serve: Serve, { models, modelDownloads, servic
   }
 
   serve('DELETE /api/models/:name', async ({ params: { name } }) => {
+    const settings = await services.store.listModelSettings();
     const wasServer = await services.store.removeModelServer(name);
     if (wasServer) models.removed(name);
     const removed = wasServer || (await forgetReplaced(name)) || (await modelDownloads.remove(name, SLOW_ASK));
     const left = (await models.list(undefined, SLOW_ASK)).find(({ model }) => model.name === name);
     const offeredBy = left?.replicas.map(({ device }) => device) ?? [];
+    // A later model with one of these names must not get the requests of others.
+    const names = removed ? [name, ...(settings.find((row) => row.name === name)?.settings.aliases ?? [])] : [];
+    for (const {
+      name: other,
+      settings: { fallback = '' },
+    } of settings)
+      if (other !== name && names.includes(fallback) && (await models.find(fallback, SLOW_ASK)) === null)
+        await configureModel({ store: services.store, models }, other, { fallback: null });
     if (removed) return { name, removed, offeredBy };
     if (left === undefined) throw unknownModel(name);
     throw new GridError(

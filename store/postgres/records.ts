@@ -1,14 +1,12 @@
 import { sql } from 'kysely';
 
-import { UPSTREAM_SIZE } from '#contract/inference/models.ts';
-
 import { storableText } from '../rules/storable-text.ts';
 import type { Store } from '../store.ts';
 import type { Database } from './transaction.ts';
 
 export function modelRecordMethods(
   db: Database,
-): Pick<Store, 'recordModels' | 'modelsFirstSeen' | 'firstUpstreamModels' | 'forgetNamesakes'> {
+): Pick<Store, 'recordModels' | 'modelsFirstSeen' | 'firstOfferedModels' | 'forgetNamesakes'> {
   return {
     /** Rows are sorted so that concurrent callers with the same files cannot deadlock. */
     async recordModels(models, at) {
@@ -37,11 +35,11 @@ export function modelRecordMethods(
       return rows.map(({ at }) => Number(at ?? 0));
     },
     async forgetNamesakes({ name, sha256 }) {
-      await sql`delete from models where name = ${storableText(name)} and size = ${UPSTREAM_SIZE} and sha256 <> ${sha256}`.execute(db);
+      await sql`delete from models where name = ${storableText(name)} and sha256 <> ${sha256}`.execute(db);
     },
-    async firstUpstreamModels() {
+    async firstOfferedModels() {
       const { rows } = await sql<{ name: string; sha256: string }>`
-        select distinct on (name) name, sha256 from models where size = ${UPSTREAM_SIZE}
+        select distinct on (name) name, sha256 from models
         order by name, first_seen_at nulls first, sha256 collate "C"
       `.execute(db);
       return new Map(rows.map(({ name, sha256 }) => [name, sha256]));

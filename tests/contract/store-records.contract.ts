@@ -42,17 +42,25 @@ export function storeRecordsContract(open: OpenStore): void {
       expect(await store.usageSums({ ...all, apiKey: 'key-1', to: 7 })).toEqual([{ ...sum, completionTokens: 32 }]);
     });
 
-    it('knows which model of an upstream had each name first', async () => {
+    it('knows which model had each name first', async () => {
       const { store } = await Scene.open(open);
       const model = (name: string, digit: string, size = UPSTREAM_SIZE) => ({ name, sha256: digit.repeat(64), size, contextSize: 512 });
       await store.recordModels([model('chat', 'f', 900), model('file', 'f', 900)], 1);
       await store.recordModels([model('chat', 'b'), model('tie', 'e'), model('tie', '7')], 2);
       await store.recordModels([model('chat', 'a'), model('chat', 'b')], 3);
-      expect(Object.fromEntries(await store.firstUpstreamModels())).toEqual({ chat: 'b'.repeat(64), tie: '7'.repeat(64) });
+      expect(Object.fromEntries(await store.firstOfferedModels())).toEqual({
+        chat: 'f'.repeat(64),
+        file: 'f'.repeat(64),
+        tie: '7'.repeat(64),
+      });
       await store.forgetNamesakes(model('chat', 'a'));
       await store.recordModels([model('chat', 'b')], 4);
-      expect(Object.fromEntries(await store.firstUpstreamModels())).toEqual({ chat: 'a'.repeat(64), tie: '7'.repeat(64) });
-      expect(await store.modelsFirstSeen([model('chat', 'f')])).toEqual([1]);
+      expect(Object.fromEntries(await store.firstOfferedModels())).toEqual({
+        chat: 'a'.repeat(64),
+        file: 'f'.repeat(64),
+        tie: '7'.repeat(64),
+      });
+      expect(await store.modelsFirstSeen([model('file', 'f')])).toEqual([1]);
     });
 
     it('stores the limits of keys, and returns none for other keys', async () => {

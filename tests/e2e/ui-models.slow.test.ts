@@ -107,6 +107,13 @@ function modelAndTrustTests(ui: RealGridUi): void {
     await page.getByText(/the model loads, answers/).waitFor();
     await grid.client.modelAction(MODEL, 'unload', {});
     await page.getByRole('row', { name: /tiny-1.5.*loads on first request/ }).waitFor();
+
+    for (const name of ['bad-1', 'bad-2']) await grid.client.pullModel({ source: `${server.url}/tiny.gguf`, name, sha256: 'a'.repeat(64) });
+    await button(page, 'Dismiss the pull of bad-1').click();
+    await page.reload();
+    await button(page, 'Dismiss the pull of bad-2').waitFor();
+    expect(await button(page, 'Dismiss the pull of bad-1').count()).toBe(0);
+    await button(page, 'Dismiss the pull of bad-2').click();
   });
 
   it('configure a model, and load it on chosen devices', async () => {

@@ -7,7 +7,8 @@ import type { Principal } from '#actors/tenant/tenant.protocol.ts';
 import type { GgufHeader } from '#contract/gguf/gguf-header.ts';
 import type { SamplingDefaults } from '#contract/inference/model-settings.ts';
 import { findModel, type InferenceContext, requireModel } from '#gateway/inference/intake.ts';
-import { withAliases, withTag } from '#gateway/inference/model-names.ts';
+import { withTag } from '#contract/inference/name-rules.ts';
+import { withAliases } from '#gateway/inference/model-names.ts';
 import { refuse } from '#gateway/inference/request/bad-request.ts';
 import { lenientParser } from '#gateway/inference/request/lenient-parser.ts';
 

@@ -91,7 +91,9 @@ describe('models that are pulled', () => {
     writeTinyLlama(other, { contextLength: 2_048 });
     const refused = await grid.corpgrid('models', 'pull', other, '--name', 'mine');
     expect(refused).toMatchObject({ code: 1, stderr: expect.stringContaining('is already used for another file') });
+    await grid.client.configureModel('tiny', { fallback: 'mine' });
     expect(await grid.corpgrid('models', 'rm', 'mine')).toMatchObject({ code: 0 });
+    expect((await grid.client.model('tiny')).settings).not.toHaveProperty('fallback');
     expect((await models()).map((m) => m.name)).not.toContain('mine');
     expect(await grid.corpgrid('models', 'rm', 'mine')).toMatchObject({ code: 2 });
     expect(await grid.corpgrid('models', 'pull', other, '--name', 'mine')).toMatchObject({ code: 0 });

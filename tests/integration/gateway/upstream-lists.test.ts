@@ -18,10 +18,10 @@ function clientOf({ grid }: Scene) {
   return {
     listed: async (route = `/v1/models/${MODEL}`): Promise<unknown> =>
       (await grid.host.hurry(fetch(grid.url + route, { headers }), 60_000)).json(),
-    configure: async (change: object): Promise<void> => {
+    configure: async (change: object, status = 200): Promise<void> => {
       const admin = { ...headers, authorization: `Bearer ${await grid.newAdminKey()}` };
       const sent = fetch(`${grid.url}/api/models/${MODEL}/settings`, { method: 'PUT', headers: admin, body: JSON.stringify(change) });
-      expect((await grid.host.hurry(sent, 60_000)).status).toBe(200);
+      expect((await grid.host.hurry(sent, 60_000)).status).toBe(status);
     },
     remove: async (): Promise<number> => {
       const admin = { authorization: `Bearer ${await grid.newAdminKey()}` };
@@ -53,9 +53,10 @@ it('different upstreams with one id list the largest context, which a long reque
   await expect.poll(() => ask('a'), { timeout: 20_000 }).toEqual([400, null]);
 });
 
-it('an unknown server is not listed with images', async () => {
+it('an unknown server is not listed with images, and gets no default that it would refuse', async () => {
   const scene = await startScene([answers]);
   await scene.joinUpstream(OK);
+  await clientOf(scene).configure({ sampling: { topK: 20 } }, 400);
   expect(await clientOf(scene).listed()).toMatchObject({ input_modalities: ['text'] });
 });
 

@@ -1,4 +1,3 @@
-import { UPSTREAM_SIZE } from '#contract/inference/models.ts';
 import type { Store } from '#store/store.ts';
 import type { Tables } from './tables.ts';
 import type { Connection } from './transaction.ts';
@@ -6,18 +5,18 @@ import type { Connection } from './transaction.ts';
 export function recordMethods(
   connection: Connection,
   tables: Tables,
-): Pick<Store, 'recordModels' | 'firstUpstreamModels' | 'forgetNamesakes'> {
+): Pick<Store, 'recordModels' | 'firstOfferedModels' | 'forgetNamesakes'> {
   return {
-    firstUpstreamModels: () =>
-      connection.read('firstUpstreamModels', () => {
+    firstOfferedModels: () =>
+      connection.read('firstOfferedModels', () => {
         const seenAt = (key: string): number => tables.modelsFirstSeen.get(key) ?? 0;
         const lastFirst = [...tables.models].sort(([a], [b]) => seenAt(b) - seenAt(a) || (a < b ? 1 : -1));
-        return new Map(lastFirst.flatMap(([, { name, sha256, size }]) => (size === UPSTREAM_SIZE ? [[name, sha256] as const] : [])));
+        return new Map(lastFirst.map(([, { name, sha256 }]) => [name, sha256]));
       }),
     forgetNamesakes: ({ name, sha256 }) =>
       connection.transaction('forgetNamesakes', async (tx) => {
         await tx.statement();
-        const others = [...tables.models].filter(([, one]) => one.name === name && one.size === UPSTREAM_SIZE && one.sha256 !== sha256);
+        const others = [...tables.models].filter(([, one]) => one.name === name && one.sha256 !== sha256);
         for (const [key] of others) {
           await tx.lock('model', [key], 'update');
           tx.remove(tables.models, key);

@@ -6,6 +6,8 @@ import { modelPoolActor } from '#actors/model-pool/model-pool.actor.ts';
 import { modelsActor } from '#actors/model-pool/models.actor.ts';
 import { DEFAULT_SETTINGS, permits } from '#contract/inference/model-settings.ts';
 import type { ConfigureModel } from '#contract/inference/models.ts';
+import { isReservedName } from '#contract/inference/name-rules.ts';
+import { MODEL_MANAGEMENT_ROUTES } from '#contract/routes/models.ts';
 import { createSystem } from '#runtime/actor/system.ts';
 import { realHost } from '#runtime/host.ts';
 import { encodeGguf } from '#tests/support/gguf/gguf-writer.ts';
@@ -105,4 +107,26 @@ it('a pull under another model’s alias is refused, and changes no setting', as
   await set('base', { aliases: ['team'] });
   await expect(add('team', BASE, { trustedOnly: true })).rejects.toMatchObject({ code: 'CONFLICT', message: 'team is an alias of base' });
   expect([(await report('team')).model.name, await store.listModelSettings()]).toMatchObject(['base', [{ name: 'base' }]]);
+});
+
+it('a name is refused if it means another model with or without the tag latest, or is reserved', async () => {
+  const { add, set } = setUp();
+  await add('base', BASE);
+  await add('other:latest', BASE);
+  await set('base', { aliases: ['team', 'base:latest'] });
+  for (const name of ['base:latest', 'other', 'team:latest']) await expect(add(name, BASE)).rejects.toMatchObject({ code: 'CONFLICT' });
+  for (const alias of ['other', 'team:latest'])
+    await expect(set(alias === 'other' ? 'base' : 'other:latest', { aliases: [alias] })).rejects.toMatchObject({ code: 'CONFLICT' });
+  for (const name of ['pulls', '..', 'a/./b']) await expect(add(name, BASE)).rejects.toThrow('is reserved');
+});
+
+it('a smaller model under a taken name is refused for its name, not for the context of the other', async () => {
+  const { add } = setUp();
+  await add('base', encodeGguf(tinyLlama({ contextLength: 2_048 })), { contextSize: 2_048 });
+  await expect(add('base', encodeGguf(tinyLlama({ contextLength: 512 })))).rejects.toThrow('already used for another file');
+});
+
+it('every name that a route of models shadows is reserved', () => {
+  const shadowing = Object.keys(MODEL_MANAGEMENT_ROUTES).flatMap((route) => /^\w+ \/api\/models\/(\w+)\/:\w+$/.exec(route)?.[1] ?? []);
+  expect(shadowing.map(isReservedName)).toEqual([true]);
 });

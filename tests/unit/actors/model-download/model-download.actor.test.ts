@@ -42,6 +42,7 @@ async function setUp(freeBytes = async () => 2 ** 40, host: Host = realHost()): 
   const objects = memoryObjects();
   const reported: StoredModelRow[] = [];
   const models = {
+    names: async () => [],
     stored: (row: StoredModelRow) => void reported.push(row),
     removed() {},
     machines: async () => [],

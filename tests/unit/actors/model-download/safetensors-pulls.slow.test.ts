@@ -43,7 +43,7 @@ async function setUp(options: FolderOptions = {}, change = (repository: Reposito
   const system = createSystem({ name: 'hub', host });
   onTestFinished(() => system.shutdown());
   const [store, objects, folder] = [createMemoryStore(), memoryObjects(), await temporaryFolder('downloads')];
-  const models = () => ({ stored() {}, configured() {}, machines: async () => [], find: async () => null });
+  const models = () => ({ stored() {}, configured() {}, machines: async () => [], names: async () => [], find: async () => null });
   const services = { store, objects, log: logRecord() };
   const args = { services, host, folder, freeBytes: async () => freeBytes, hubUrl: hub.url, converter: modelConverter, models };
   const actor = system.spawn({

@@ -30,7 +30,11 @@ interface Scene {
   /** Bytes and layers of each load. */
   readonly needed: [bytes: number, layers: number | undefined][];
   /** Starts a session with a file called x. Returns a function that ends it. */
-  readonly connect: (device: string, sha256: string, need?: Partial<ModelNeed & { size: number }>) => Promise<() => Promise<void>>;
+  readonly connect: (
+    device: string,
+    sha256: string,
+    need?: Partial<ModelNeed & { size: number; name: string }>,
+  ) => Promise<() => Promise<void>>;
   /** The names, each with the first letter of its file's hash. */
   readonly names: () => Promise<string[]>;
 }
@@ -137,6 +141,29 @@ describe('the name of a model', () => {
       await connect('two', NEW);
       models.stored(stored(OLD));
       expect(await fixedNameOf('x')).toBeUndefined();
+    });
+  });
+
+  it('is ambiguous if another file has taken it', async () => {
+    await withSystem(async (stage) => {
+      const { models, connect, names } = await setUp(stage);
+      const leave = await connect('one', OLD);
+      await leave();
+      await connect('two', NEW);
+      await stage.host.advance(3_600_000);
+      expect([await names(), (await models.find('x', ASK))?.fixedName]).toEqual([['x b'], `x@${NEW.slice(0, 8)}`]);
+    });
+  });
+
+  it('is ambiguous for an offered model if another has it without the tag latest, and is never a reserved one', async () => {
+    await withSystem(async (stage) => {
+      const { models, connect, names } = await setUp(stage);
+      await connect('one', NEW, { name: 'x:latest' });
+      await connect('two', NEW, { name: 'pulls' });
+      models.stored(stored(OLD));
+      expect(await names()).toEqual(['pulls@bbbbbbbb b', 'x a', 'x:latest b']);
+      const found = await Promise.all(['x', 'x:latest'].map((name) => models.find(name, ASK)));
+      expect(found.map((one) => one?.fixedName)).toEqual([undefined, 'x:latest@bbbbbbbb']);
     });
   });
 

@@ -1,15 +1,12 @@
-<script module lang="ts">
+<script lang="ts">
   import { SvelteSet } from 'svelte/reactivity';
 
-  const dismissed = new SvelteSet<string>();
-</script>
-
-<script lang="ts">
   import type { ModelReport, PullReport } from '#contract/inference/models.ts';
 
   import { useNow, useSession } from '../../app/context.ts';
   import { modelHref } from '../../app/links.ts';
   import { usePolled } from '../../app/polled.svelte.ts';
+  import { tolerantStorage } from '../../app/storage.ts';
   import { Action } from '../../parts/action.svelte.ts';
   import Button from '../../parts/Button.svelte';
   import Cell from '../../parts/Cell.svelte';
@@ -28,6 +25,14 @@
   const watched = new SvelteSet<string>();
   const list = usePolled(load, () => [], POLL_MS);
   const cancelling = new Action();
+  const DISMISSED = 'corpgrid.dismissed-pulls';
+  const storage = tolerantStorage(() => localStorage);
+  const dismissed = new SvelteSet(storage.getItem(DISMISSED)?.split(' '));
+
+  function dismiss({ id }: PullReport): void {
+    dismissed.add(id);
+    storage.setItem(DISMISSED, [...dismissed].filter((one) => one === id || list.value?.some((pull) => pull.id === one)).join(' '));
+  }
 
   async function load(): Promise<PullReport[]> {
     const pulls = await http.pulls();
@@ -73,7 +78,7 @@
           {#if isPulling(pull)}
             <Button aria-label="Cancel the pull of {pull.name}" busy={pull.cancelled === true} onclick={() => cancel(pull)}>Cancel</Button>
           {:else}
-            <Button aria-label="Dismiss the pull of {pull.name}" onclick={() => dismissed.add(pull.id)}>Dismiss</Button>
+            <Button aria-label="Dismiss the pull of {pull.name}" onclick={() => dismiss(pull)}>Dismiss</Button>
           {/if}
           {#if pull.state === 'done' && pull.engineNote}<p class="reason"><Sentence text={pull.engineNote} /></p>{/if}
           {#if pull.reason !== null && (!pull.cancelled || pull.fix !== null)}
