@@ -38,6 +38,7 @@ import { createRouter, routeOf, type Serve } from './http/router.ts';
 import { addSecurityHeaders, UI_HEADERS } from './http/security-headers.ts';
 import { AdmissionControl } from './inference/admission.ts';
 import { KeptStreams } from './inference/kept-streams.ts';
+import { RefusedTurns } from './inference/refused-turns.ts';
 import { reviver } from './inference/revived-streams.ts';
 import { joinRoutes } from './join/join-routes.ts';
 import { openApiRoute } from './openapi/openapi-route.ts';
@@ -172,7 +173,8 @@ export async function createGateway(given: GatewayArgs): Promise<Gateway> {
   // All dialects share the rate limits and the resumable streams.
   const streams = new KeptStreams(args.host);
   app.addHook('onClose', async () => streams.close());
-  const inference = { args, admission: new AdmissionControl(args.services.store, args.host.clock), streams };
+  const admission = new AdmissionControl(args.services.store, args.host.clock);
+  const inference = { args, admission, streams, refusedTurns: new RefusedTurns() };
   dialectRoutes(app, inference, new Transcriber(inference, given.jobs));
   await serveUi(app, args.uiFolder);
 

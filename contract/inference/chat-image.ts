@@ -54,26 +54,25 @@ export function noteFor(what: string): string {
   return `[${what} is left out here, because you cannot read it.]`;
 }
 
+/** No text, or the words with which opencode, Open WebUI, Pydantic AI and Claude Code pass on the attachments of tool results. */
+const NO_OWN_TEXT = /^\s*(?:$|Attached \S+ from tool result|Here are the images from the tool results|<\/?tool_result\b|<system-reminder>)/;
+
 /**
- * The messages whose attachments the user can still correct: the user's last, unless it has been answered, and those directly before it that
- * have no text of their own. Those that follow tool results, up to one for each result, are not among them, because agents put the
- * attachments of results there. System messages and the beginning of the reply may follow them.
+ * The user's messages since the model's last reply. None if they follow tool results and have no text of the user's own, because agents put
+ * the attachments of results there. System messages and the beginning of the reply may follow them.
  */
 export function newestUserMessages<Message extends { readonly role: string; readonly toolCalls?: unknown }>(
   messages: readonly Message[],
-  hasText: (message: Message) => boolean,
-  hasAttachment = (message: Message): boolean => 'images' in message,
+  textsOf: (message: Message) => readonly string[],
 ): Set<Message> {
   const isPrefill = (at: number): boolean => at === messages.length - 1 && messages[at]?.role === 'assistant' && !messages[at].toolCalls;
   const turns = messages.filter(({ role }, at) => role !== 'system' && !isPrefill(at));
   const start = turns.findLastIndex(({ role }) => role !== 'user') + 1;
-  const results = start - 1 - turns.slice(0, start).findLastIndex(({ role }) => role !== 'tool');
-  const unanswered = turns.slice(start).filter((message) => hasText(message) || hasAttachment(message));
-  const own = unanswered.findIndex((message, at) => at >= results || !hasAttachment(message));
-  const asked = own < 0 ? [] : unanswered.slice(own);
-  return new Set(asked.slice(asked.slice(0, -1).findLastIndex(hasText) + 1));
+  const unanswered = turns.slice(start);
+  const isOfTools = turns[start - 1]?.role === 'tool' && unanswered.flatMap(textsOf).every((text) => NO_OWN_TEXT.test(text));
+  return new Set(isOfTools ? [] : unanswered);
 }
 
-export const hasContent = ({ content }: { readonly content: string }): boolean => /\S/.test(content);
+export const contentTexts = ({ content }: { readonly content: string }): string[] => [content];
 
 export const IMAGES_FIX = 'choose a model that reads images, or leave the image out';

@@ -4,8 +4,6 @@ export const SERVER_ABILITIES = [
   'takesPrefill',
   // Its model sees the tools of a request, through the template or in the messages.
   'takesTools',
-  // Its model can call tools although the request has a schema, or the agent refuses that request.
-  'keepsToolsBesideSchema',
   // It refuses a prompt that exceeds the listed context.
   'enforcesContext',
   // It applies the temperature, the seed, `top_p`, `top_k`, `min_p` and the penalties.

@@ -26,6 +26,7 @@ import {
   receiptIds,
 } from './intake.ts';
 import { type KeptStreams, MAX_CHOICES } from './kept-streams.ts';
+import type { RefusedTurns } from './refused-turns.ts';
 import { type Reply, type ReplySink, startReply } from './reply.ts';
 import { defaultsFor, givenFieldsOf, withDefaults, withPenaltyWindow } from './sampling-defaults.ts';
 import { startScoredReply } from './scored-reply.ts';
@@ -36,6 +37,7 @@ import { coalescing } from './slow-reader.ts';
 
 export interface StreamingContext extends InferenceContext {
   readonly streams: KeptStreams;
+  readonly refusedTurns: RefusedTurns;
 }
 
 interface Accepted<Parsed = Completion> {
@@ -60,7 +62,7 @@ export async function serveCompletion(
   call: EndpointCall,
   reply: FastifyReply,
 ): Promise<FastifyReply> {
-  const accepted = await accept(context, dialect, call);
+  const accepted = await accept(context, dialect, call, context.refusedTurns);
   if (!accepted.completion.stream) return sendWhole(reply, startWhole(accepted));
   await startStream(context, accepted, call, reply).over;
   return reply;
@@ -102,15 +104,10 @@ async function parseForModel<Parsed extends WholeCompletion>(context: InferenceC
   return fallback === null ? own : parse({ ...asked, by: fallback.by }, fallback.found, true);
 }
 
-async function accept<Parsed extends WholeCompletion>(
-  context: InferenceContext,
-  dialect: Dialect<Parsed>,
-  asked: EndpointCall,
-): Promise<Accepted<Parsed>> {
-  const { args } = context;
-  const { completion, known, fields, defaults, givenFields, call, isFallback } = await admitAndParse(context, asked, () =>
-    parseForModel(context, dialect, asked),
-  );
+/** Parses the request, and adapts its conversations to the model. */
+async function prepare<Parsed extends WholeCompletion>(context: InferenceContext, dialect: Dialect<Parsed>, asked: EndpointCall) {
+  const parsed = await parseForModel(context, dialect, asked);
+  const { completion, known, call } = parsed;
   if (known !== null) checkServerKind(known, 'text');
   const withSettings = completion.requests.map((request) => withChatSettings(request, known));
   const fitting =
@@ -122,6 +119,19 @@ async function accept<Parsed extends WholeCompletion>(
     known !== null && fitting.some(hasImages)
       ? await Promise.all(fitting.map((request) => withPlainImages(request, call.by.tenant, ignored)))
       : fitting;
+  return { ...parsed, plain, ignored, images: fitting.flatMap(imagesOf) };
+}
+
+async function accept<Parsed extends WholeCompletion>(
+  context: InferenceContext,
+  dialect: Dialect<Parsed>,
+  asked: EndpointCall,
+  refusedTurns?: RefusedTurns,
+): Promise<Accepted<Parsed>> {
+  const { args } = context;
+  const parse = (call: EndpointCall) => prepare(context, dialect, call);
+  const prepared = await admitAndParse(context, asked, () => refusedTurns?.parse(asked, parse) ?? parse(asked));
+  const { completion, known, fields, defaults, givenFields, call, isFallback, plain, ignored, images } = prepared;
   const requests = plain.map((request) => ({
     ...request,
     sampling: withPenaltyWindow(withDefaults(request.sampling, defaults), fields),
@@ -129,7 +139,6 @@ async function accept<Parsed extends WholeCompletion>(
   }));
   const { model, n, quorum, tier, scoring, prompt = call.body } = completion;
   const outputTokens = requests.reduce((sum, { sampling }) => sum + sampling.maxTokens * n, 0);
-  const images = fitting.flatMap(imagesOf);
   if (images.length > 0 && quorum > 1)
     throw new GridError('BAD_REQUEST', 'no engine can recompute a completion with images', { path: 'quorum', fix: 'leave out the quorum' });
   const { found, admitted } = await admitToModel(context, { ...call, body: prompt, images }, known ?? model, outputTokens);

@@ -16,7 +16,8 @@ const context = createContext();
 /** Says how a text violates a schema, such as `'maximum' at #/score`. Undefined if it does not. */
 export function schemaViolation(json: string, schemaJson: string): string | undefined {
   const value = parseJson(json);
-  if (value === undefined) return 'it is not JSON';
+  // The text may be the model's refusal.
+  if (value === undefined) return `it is not JSON: ${JSON.stringify(json.slice(0, 200))}`;
   try {
     context['check'] = () => violationOf(value, schemaJson);
     return CALL.runInContext(context, { timeout: TIMEOUT_MS }) as string | undefined;
@@ -85,7 +86,11 @@ const isTag = (schema: unknown): boolean => isRecord(schema) && ('const' in sche
 function withNull(keyword: string, value: unknown): [string, unknown][] {
   const isNull = { type: 'null' };
   if (keyword === 'type' || keyword === 'enum') return [[keyword, [value, keyword === 'type' ? 'null' : null].flat()]];
-  if (keyword === 'anyOf' || keyword === 'oneOf') return [[keyword, [value, isNull].flat()]];
+  if (keyword === 'anyOf') return [[keyword, [value, isNull].flat()]];
+  // Exactly one branch may accept null.
+  const withoutNull = (branch: unknown): unknown =>
+    isRecord(branch) ? { ...branch, allOf: [branch['allOf'] ?? [], { not: isNull }].flat() } : branch && { not: isNull };
+  if (keyword === 'oneOf') return [[keyword, [...[value].flat().map(withoutNull), isNull]]];
   if (keyword === 'allOf') return [[keyword, [value].flat().map((each) => ({ anyOf: [isNull, each] }))]];
   return keyword === '$ref' ? Object.entries({ if: isNull, else: { $ref: value } }) : [[keyword, value]];
 }

@@ -97,15 +97,7 @@ const REQUEST: Record<keyof GenerationRequest, Row | readonly Row[]> = {
   sampling: Object.values(SAMPLING),
   prompt: unless('showsEnclosingTokens', 'empty_prompt', ({ prompt, suffix }) => prompt === '' && suffix === undefined),
   suffix: 'enforced',
-  toolUse: [
-    unless('takesTools', 'tools', mayCallTools),
-    unless('keepsArgumentWhitespace', 'argument_whitespace', mayCallTools),
-    unless(
-      'keepsToolsBesideSchema',
-      'tools_with_schema',
-      ({ toolUse, jsonSchema }) => toolUse?.choice === 'auto' && jsonSchema !== undefined,
-    ),
-  ],
+  toolUse: [unless('takesTools', 'tools', mayCallTools), unless('keepsArgumentWhitespace', 'argument_whitespace', mayCallTools)],
   grammar: 'enforced',
   jsonSchema: 'enforced',
   wholeSchema: 'internal',

@@ -9,7 +9,6 @@ const UNVERIFIED: Partial<Record<ServerAbility, string>> = {
   takesLogitBias: '`logit_bias`',
   takesPrefill: '`prefill`',
   takesTemplateVariables: '`chat_template_kwargs`, `earlier_reasoning`, `reasoning_effort`',
-  keepsToolsBesideSchema: '`tools_with_schema`',
   enforcesContext: '`context`',
   showsEnclosingTokens: '`empty_prompt`, `enclosing_tokens`',
   countsEachEvent: '`usage`',
@@ -30,8 +29,7 @@ export function serverKindsPage(): string[] {
     '# Kinds of servers',
     'The agent recognizes the kind of a [model server](../models/servers.md) or an [upstream](../models/upstreams.md) from its list of models.',
     '## Fields',
-    'A neutral value is never refused. No server takes `deterministic`, or the chat template of `models set`. llama-server does take optional ' +
-      'tools beside a schema if its template has neither tools nor reasoning. Otherwise, send the schema in a last request without tools.',
+    'A neutral value is never refused. No server takes `deterministic`, or the chat template of `models set`.',
     table(
       ['field', ...titles],
       [

@@ -1,6 +1,6 @@
 import { z } from 'zod';
 
-import { CLIENT_JSON, parseExactJson, withExactNumbers } from '#contract/inference/exact-json.ts';
+import { CLIENT_JSON, withExactNumbers } from '#contract/inference/exact-json.ts';
 import type { ChatMessage, GenerationRequest } from '#contract/inference/generation.ts';
 import { NO_TOKEN_LIMIT } from '#contract/inference/sampling.ts';
 
@@ -10,6 +10,7 @@ import { relayCompletion, type UpstreamModel } from './upstream-chat.ts';
 import type { Chunk, ChunkStream } from './upstream-chunks.ts';
 import { controlledChunks } from './upstream-reasoning.ts';
 import {
+  answerSchemaOf,
   callableTools,
   refuseUnsupported,
   samplingOf,
@@ -70,7 +71,7 @@ function messagesOf(messages: readonly ChatMessage[]): object[] {
 }
 
 function callOf({ model, canReason }: OllamaModel, request: GenerationRequest): UpstreamCall {
-  const { messages = [], prompt, suffix, sampling, toolUse, jsonSchema, thinking = 'auto' } = request;
+  const { messages = [], prompt, suffix, sampling, toolUse, thinking = 'auto' } = request;
   const limit = sampling.maxTokens === NO_TOKEN_LIMIT ? undefined : sampling.maxTokens;
   const common = { model, stream: true, truncate: false, shift: false, options: { ...samplingOf(request, 'ollama'), num_predict: limit } };
   // The model's template places a suffix.
@@ -82,7 +83,7 @@ function callOf({ model, canReason }: OllamaModel, request: GenerationRequest): 
       ...common,
       messages: messagesOf(messages),
       tools: toolUse && callableTools(toolUse),
-      format: jsonSchema === undefined ? undefined : parseExactJson(jsonSchema),
+      format: answerSchemaOf(request),
       think: canReason && thinking !== 'auto' ? think : undefined,
     },
   };

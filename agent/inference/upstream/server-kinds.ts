@@ -19,11 +19,8 @@ export const FEATURES = {
   logprobs: ({ sampling }) => sampling.logprobs !== undefined,
   chat_template_kwargs: ({ templateArguments = '{}' }) =>
     Object.keys(JSON.parse(templateArguments) as object).some((name) => !EFFORT_VARIABLES.has(name)),
-  // A server's grammar has only the schema, so that its model could never call a tool.
-  'optional tools beside a schema': ({ toolUse, jsonSchema, sendsGrammar }) =>
-    toolUse?.choice === 'auto' && jsonSchema !== undefined && sendsGrammar !== true,
   'a prompt of tokens': ({ prompt }) => Array.isArray(prompt),
-} satisfies Record<string, (request: GenerationRequest & { readonly sendsGrammar?: true }) => boolean>;
+} satisfies Record<string, (request: GenerationRequest) => boolean>;
 export type Feature = keyof typeof FEATURES;
 
 interface KindRecord {
@@ -39,9 +36,9 @@ interface KindRecord {
   readonly reasoningFields: readonly string[];
 }
 
-const KNOWN: readonly ServerAbility[] = ['enforcesContext', 'takesSampling', 'takesTemplateVariables', 'keepsToolsBesideSchema'];
+const KNOWN: readonly ServerAbility[] = ['enforcesContext', 'takesSampling', 'takesTemplateVariables'];
 const LIKE_VLLM = {
-  refuses: ['repeat_last_n', 'optional tools beside a schema'],
+  refuses: ['repeat_last_n'],
   abilities: [...KNOWN, 'takesPrefill', 'takesLogitBias', 'showsEnclosingTokens'],
   samplers: 'vllm',
   tokenizer: 'vllm',
@@ -58,7 +55,7 @@ export const KINDS: Readonly<Record<ServerKind, KindRecord>> = {
   sglang: { ...LIKE_VLLM, title: 'SGLang', reasoningFields: ['reasoning_content'] },
   'llama-server': {
     title: 'llama-server',
-    refuses: ['optional tools beside a schema'],
+    refuses: [],
     abilities: [...KNOWN, 'showsControlTokens', 'showsEnclosingTokens', 'countsEachEvent'],
     samplers: 'llama.cpp',
     tokenizer: 'llama.cpp',
@@ -66,7 +63,7 @@ export const KINDS: Readonly<Record<ServerKind, KindRecord>> = {
   },
   ollama: {
     title: 'Ollama',
-    refuses: ['logit_bias', 'logprobs', 'chat_template_kwargs', 'optional tools beside a schema', 'a prompt of tokens'],
+    refuses: ['logit_bias', 'logprobs', 'chat_template_kwargs', 'a prompt of tokens'],
     abilities: KNOWN,
     samplers: 'llama.cpp',
     reasoningFields: ['thinking'],

@@ -2,7 +2,8 @@ import { hasImages } from '#contract/inference/chat-image.ts';
 import type { GenerationRequest } from '#contract/inference/generation.ts';
 import { isVocabularyTask, type ModelTask } from '#contract/inference/model-task.ts';
 import { relevanceOf } from '#contract/inference/relevance.ts';
-import { NO_TOKEN_LIMIT } from '#contract/inference/sampling.ts';
+import { UPSTREAM_CONTEXT } from '#contract/inference/models.ts';
+import { DEFAULT_TEXT_TOKENS, NO_TOKEN_LIMIT } from '#contract/inference/sampling.ts';
 
 import { type HttpClient, ServedError } from '../http-engine/http-client.ts';
 import { type PingedServer, tolerateSilence } from '../http-engine/long-silence.ts';
@@ -62,15 +63,31 @@ function completer(server: Server, traits: UpstreamTraits, watch: StallWatch, te
       ? completeByOllama({ ...root, canReason }, completion)
       : completeByUpstream({ ...root, http, efforts }, await withinContext(root, contextSize, completion));
 
+  const sendLimited = ({ request, ...rest }: Completion, maxTokens: number): Promise<CompletionEnd> =>
+    send({ ...rest, request: { ...request, sampling: { ...request.sampling, maxTokens } } });
+
+  /** An unknown server needs a limit for a text completion, and cannot count its prompt. A limit that it refuses is halved. */
+  const sendLongest = (completion: Completion, limit: number): Promise<CompletionEnd> =>
+    sendLimited(completion, limit).catch((error: unknown) => {
+      const isRefused = error instanceof ServedError && error.status === 400 && /tokens/.test(error.message);
+      if (!isRefused || limit <= DEFAULT_TEXT_TOKENS) throw error;
+      return sendLongest(completion, limit >> 1);
+    });
+
   /** Some servers refuse a limit that exceeds the rest of the context, where other engines stop at its end. They quote the limit. */
-  const sendWithinContext = (completion: Completion): Promise<CompletionEnd> =>
-    send(completion).catch((error: unknown) => {
-      const { sampling, messages } = completion.request;
+  function sendWithinContext(completion: Completion): Promise<CompletionEnd> {
+    const { sampling, messages, prompt = '' } = completion.request;
+    if (kind === 'other' && messages === undefined && sampling.maxTokens === NO_TOKEN_LIMIT) {
+      const size = contextSize ?? UPSTREAM_CONTEXT;
+      return sendLongest(completion, Math.max(size - prompt.length, size >> 1));
+    }
+    return send(completion).catch((error: unknown) => {
       const isRefused = error instanceof ServedError && error.code === 'CONTEXT_LENGTH' && error.status !== undefined;
       const mayBeLimit = sampling.maxTokens !== NO_TOKEN_LIMIT && (isLikeVllm(kind) || (kind === 'other' && messages !== undefined));
       if (!isRefused || !mayBeLimit || !new RegExp(`\\b${sampling.maxTokens}\\b`).test(error.message)) throw error;
-      return send({ ...completion, request: { ...completion.request, sampling: { ...sampling, maxTokens: NO_TOKEN_LIMIT } } });
+      return sendLimited(completion, NO_TOKEN_LIMIT);
     });
+  }
 
   const probeFor = ({ request, options }: Completion) => {
     const input = request.messages === undefined ? { prompt: 'Hi' } : { messages: [{ role: 'user' as const, content: 'Hi' }] };

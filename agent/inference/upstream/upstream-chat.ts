@@ -246,6 +246,14 @@ export interface UpstreamModel extends Pick<UpstreamTraits, 'efforts'> {
   readonly kind?: ServerKind;
 }
 
+/** The forms that some hosted models need, each with the refusals that ask for it. One that quotes `none` comes from a model that reasons. */
+const HOSTED_FORMS = [
+  ['renamesLimit', /max_completion_tokens/],
+  ['omitsDefaults', /temperature|top_p|effort/],
+  ['lacksEffort', /^(?!.*\bnone\b).*effort/s],
+] as const;
+type HostedForm = Pick<RequestForm, (typeof HOSTED_FORMS)[number][0]>;
+
 /** One completion through OpenAI's paths. @throws ServedError */
 export async function completeByUpstream(
   { host, http, model, kind = 'other', efforts }: UpstreamModel,
@@ -255,17 +263,17 @@ export async function completeByUpstream(
   refuseUnsupported(asked, kind);
   // vLLM and SGLang validate the effort, where other servers may print any word into the prompt.
   const levels = isLikeVllm(kind) ? EFFORT_LEVELS : efforts;
-  function relay(form: Pick<RequestForm, 'omitsDefaults'>): Promise<CompletionEnd> {
+  function relay(form: HostedForm): Promise<CompletionEnd> {
     const send = (request: GenerationRequest): ChunkStream => openAiChunks(http, upstreamCall(model, { ...request, ...form }, kind));
     const start = (request: GenerationRequest): ChunkStream => controlledChunks(request, send, levels);
-    return relayCompletion(host, start, { ...completion, request: asked }, isLikeVllm(kind));
+    return relayCompletion(host, start, { ...completion, request: asked }, isLikeVllm(kind)).catch((error: unknown) => {
+      if (kind !== 'other' || !(error instanceof ServedError) || error.status !== 400) throw error;
+      const [next] = HOSTED_FORMS.find(([name, refusal]) => form[name] === undefined && refusal.test(error.message)) ?? [];
+      if (next === undefined) throw error;
+      return relay({ ...form, [next]: true });
+    });
   }
-  // Some hosted models take no effort, or not both `temperature` and `top_p`. Their refusal names the field.
-  const end = await relay({}).catch((error: unknown) => {
-    if (kind !== 'other' || !(error instanceof ServedError) || error.status !== 400 || !/temperature|top_p|effort/.test(error.message))
-      throw error;
-    return relay({ omitsDefaults: true });
-  });
+  const end = await relay({});
   // The upstream has one cache for all tenants, so its count would reveal their prompts.
   return { ...end, cachedTokens: 0 };
 }

@@ -1,4 +1,4 @@
-import { hasContent, IMAGES_FIX, newestUserMessages, noteFor } from '#contract/inference/chat-image.ts';
+import { contentTexts, IMAGES_FIX, newestUserMessages, noteFor } from '#contract/inference/chat-image.ts';
 import type { ChatMessage, GenerationRequest } from '#contract/inference/generation.ts';
 
 import { ServedError } from '../http-engine/http-client.ts';
@@ -32,7 +32,7 @@ export async function withReadableInputs(
   if (kind === 'llama-server' && prompt === '' && (await promptLength(root, request, signal)) === 0)
     throw new ServedError('PROMPT', 'the prompt is empty');
   if (takesImages !== false || messages === undefined) return request;
-  if ([...newestUserMessages(messages, hasContent)].some(({ images }) => images))
-    throw new ServedError('PROMPT', `it cannot read the image of the last message; ${IMAGES_FIX}`);
+  if ([...newestUserMessages(messages, contentTexts)].some(({ images }) => images))
+    throw new ServedError('PROMPT', `it cannot read the image of a new message; ${IMAGES_FIX}`);
   return { ...request, messages: messages.map(withImageNotes) };
 }

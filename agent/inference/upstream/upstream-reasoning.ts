@@ -3,6 +3,7 @@ import { COMMON_LEVELS, EFFORT_LEVELS, type EffortLevel, isLevel, nearestLevels 
 import { NO_TOKEN_LIMIT } from '#contract/inference/sampling.ts';
 
 import { ServedError } from '../http-engine/http-client.ts';
+import { callOrAnswer } from './call-or-answer.ts';
 import type { ChunkStream } from './upstream-chunks.ts';
 import { stoppingInAnswer } from './upstream-stops.ts';
 
@@ -35,7 +36,7 @@ function atFirstAccepted(request: GenerationRequest, start: Start, efforts: read
  * @param levels the efforts that the model is expected to have; the one nearest to the request's is tried first
  */
 export function controlledChunks(request: GenerationRequest, send: Start, levels: readonly EffortLevel[] = COMMON_LEVELS): ChunkStream {
-  const start: Start = (each) => stoppingInAnswer(each, send);
+  const start: Start = (each) => callOrAnswer(each, (part) => stoppingInAnswer(part, send));
   const { reasoningBudget: budget, thinking } = request;
   const efforts = isLevel(thinking) ? [...nearestLevels(thinking, levels).slice(0, 1), ...nearestLevels(thinking, EFFORT_LEVELS)] : [];
   const first = efforts.length === 0 ? start(request) : atFirstAccepted(request, start, [...new Set(efforts)]);

@@ -7,6 +7,7 @@ import type { ChatMessage, GenerationRequest, ToolUse, GivenField } from '#contr
 import { NO_TOKEN_LIMIT } from '#contract/inference/sampling.ts';
 
 import { ServedError } from '../http-engine/http-client.ts';
+import { isCallForced } from './reply-check.ts';
 import { FEATURES, hasTokenizer, isLikeVllm, KINDS, type ServerKind } from './server-kinds.ts';
 
 /** Translates a request for an OpenAI-compatible server. Servers ignore fields that they do not know, so such requests are refused here. */
@@ -16,6 +17,10 @@ export interface RequestForm extends GenerationRequest {
   readonly sendsGrammar?: true;
   /** The server gets `temperature`, `top_p` and the effort only if someone has set them. */
   readonly omitsDefaults?: true;
+  /** The server's model knows no effort, so it does not reason. */
+  readonly lacksEffort?: true;
+  /** The server takes the token limit of a chat only as `max_completion_tokens`. */
+  readonly renamesLimit?: true;
   /** The agent may end the reply before the server's final counts, so each event should have them. */
   readonly countsEachEvent?: true;
 }
@@ -45,8 +50,8 @@ export function refuseUnsupported(request: GenerationRequest, kind: ServerKind):
   ];
   const [, name] = features.find(([isRefused]) => isRefused) ?? [];
   if (name === undefined) return;
-  const fix = name === 'optional tools beside a schema' ? 'send the schema in a last request without tools' : 'leave it out';
-  throw new ServedError('UNSUPPORTED', `the server that runs this model does not support ${name}; ${fix}, or use a pulled model`);
+  const fix = "remove it from the request or from the model's settings (`corpgrid models set`), or use a pulled model";
+  throw new ServedError('UNSUPPORTED', `the server that runs this model does not support ${name}; ${fix}`);
 }
 
 /** Whether the client or an admin has set the field. For a model of the grid's own llama-server, all values count. */
@@ -145,8 +150,8 @@ function messagesOf(messages: readonly ChatMessage[], kind: ServerKind): object[
 }
 
 function templateFieldsOf(request: RequestForm, kind: ServerKind): object {
-  const isDefault = request.thinking === 'none' && !isGiven(request, 'thinking');
-  const thinking = isDefault && request.omitsDefaults ? 'auto' : (request.thinking ?? 'auto');
+  const isOmitted = request.thinking === 'none' && (request.lacksEffort ?? (request.omitsDefaults && !isGiven(request, 'thinking')));
+  const thinking = isOmitted ? 'auto' : (request.thinking ?? 'auto');
   // Unknown servers may refuse template variables, and get them only when there is no effort to send.
   const switches = thinking === 'on' || kind !== 'other' ? thinkingParameters(thinking) : {};
   const variables = { ...switches, ...templateArgumentsOf(request) };
@@ -166,6 +171,11 @@ export function conversationOf(request: GenerationRequest, kind: ServerKind): ob
   return { messages: messagesOf(messages, kind), ...prefill, ...templateFieldsOf(request, kind), ...toolsOf(request, kind) };
 }
 
+/** The schema that the server gets. It is for an answer, and a server would enforce it in place of a forced call. */
+export function answerSchemaOf(request: RequestForm): unknown {
+  return request.jsonSchema === undefined || request.sendsGrammar || isCallForced(request) ? undefined : parseExactJson(request.jsonSchema);
+}
+
 export interface UpstreamCall {
   readonly path: string;
   readonly body: Readonly<Record<string, unknown>>;
@@ -173,7 +183,7 @@ export interface UpstreamCall {
 
 /** The path below `/v1`, and the body, of a streamed completion. */
 export function upstreamCall(model: string | undefined, request: RequestForm, kind: ServerKind = 'other'): UpstreamCall {
-  const { prompt, suffix, sampling, jsonSchema, toolUse } = request;
+  const { prompt, suffix, sampling } = request;
   // llama-server reports no log-probabilities without an alternative.
   const logprobs = sampling.logprobs === 0 && kind === 'llama-server' ? 1 : sampling.logprobs;
   const progress = kind === 'llama-server' && { return_progress: true };
@@ -183,15 +193,14 @@ export function upstreamCall(model: string | undefined, request: RequestForm, ki
   };
   const common = { model, stream: true, ...counts, ...progress, ...samplingOf(request, kind) };
   if (prompt !== undefined) return { path: '/completions', body: { ...common, max_tokens: sampling.maxTokens, prompt, suffix, logprobs } };
-  // The schema is for an answer, and a server would enforce it in place of a forced call.
-  const isCall = toolUse !== undefined && toolUse.choice !== 'auto' && toolUse.choice !== 'none';
-  const schema = jsonSchema === undefined || request.sendsGrammar || isCall ? undefined : parseExactJson(jsonSchema);
+  const schema = answerSchemaOf(request);
+  const limitField = request.renamesLimit ? 'max_completion_tokens' : 'max_tokens';
   return {
     path: '/chat/completions',
     body: {
       ...common,
       // vLLM refuses a limit beyond the context. A chat without a limit may fill the context; a text completion would get 16 tokens.
-      ...(sampling.maxTokens !== NO_TOKEN_LIMIT && { max_tokens: sampling.maxTokens }),
+      ...(sampling.maxTokens !== NO_TOKEN_LIMIT && { [limitField]: sampling.maxTokens }),
       ...conversationOf(request, kind),
       // llama-server refuses `logprobs` in a stream with tools, but not its own name for them.
       ...(logprobs !== undefined &&

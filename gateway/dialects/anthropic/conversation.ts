@@ -20,7 +20,7 @@ const CALL_FIELDS: CallFields = { name: `${BLOCK}.name`, callId: `${BLOCK}.id`, 
 /** Consecutive messages of one role form one group. */
 type MessageGroup =
   | { readonly role: 'system'; readonly texts: string[] }
-  | { readonly role: 'user'; readonly results: DraftMessage[]; readonly parts: Part[]; earlierParts: number }
+  | { readonly role: 'user'; readonly results: DraftMessage[]; readonly parts: Part[] }
   | { readonly role: 'assistant'; readonly texts: string[]; readonly thoughts: string[]; readonly calls: ToolCall[] };
 
 /**
@@ -43,15 +43,8 @@ export function conversationOf({ system, messages }: Pick<PromptBody, 'system' |
       else if (group.role === 'user') addUserBlock(group, block as UserBlock, `${path}[${at}]`);
       else addAssistantBlock(group, block as AssistantBlock, ignored);
     }
-    // The rule of `newestUserMessages`, for messages that are merged.
-    const hasText = blocksOf<object>(content).some((block) => 'text' in block && block.text !== '');
-    if (group.role === 'user' && messages[index + 1]?.role === 'user' && hasText) group.earlierParts = group.parts.length;
   }
-  const newest = messages.findLastIndex(({ role }) => role === 'user');
-  const asked = messages[newest];
-  const blocks = asked?.role === 'user' ? blocksOf<UserBlock>(asked.content) : [];
-  const cited = blocks.findIndex((block) => 'citations' in block && block.citations?.enabled === true);
-  if (cited >= 0) throw unsupportedParameter(`messages[${newest}].content[${cited}].citations`, 'Ask the model to quote its sources.');
+  refuseCitations(messages);
   const drafts = groups.flatMap(messagesOf);
   const all = withAttachments(withPairedCalls(drafts, CALL_FIELDS, ignored), reading, drafts);
   const last = all.at(-1);
@@ -59,6 +52,22 @@ export function conversationOf({ system, messages }: Pick<PromptBody, 'system' |
   if (last?.role === 'assistant' && last.content === '') all.pop();
   if (all.every(({ role }) => role === 'system')) refuse('messages', 'expected a message of the user');
   return all;
+}
+
+/** @throws BadChatRequest if a block since the model's last reply asks for citations */
+function refuseCitations(messages: PromptBody['messages']): void {
+  function check(blocks: string | readonly UserBlock[], path: string): void {
+    for (const [at, block] of blocksOf(blocks).entries()) {
+      if ('citations' in block && block.citations?.enabled === true)
+        throw unsupportedParameter(`${path}[${at}].citations`, 'Ask the model to quote its sources.');
+      if ('tool_use_id' in block) check(block.content ?? [], `${path}[${at}].content`);
+    }
+  }
+  const lastUser = messages.findLastIndex(({ role }) => role === 'user');
+  for (const [at, { role, content }] of [...messages.entries()].slice(0, lastUser + 1).reverse()) {
+    if (role === 'assistant') return;
+    if (role === 'user') check(content, `messages[${at}].content`);
+  }
 }
 
 function blocksOf<Block>(content: string | readonly Block[]): readonly (Block | TextBlock)[] {
@@ -83,7 +92,7 @@ function withoutBudget(text: string, ignored: string[]): string {
 
 function emptyGroup(role: MessageGroup['role']): MessageGroup {
   if (role === 'system') return { role, texts: [] };
-  return role === 'user' ? { role, results: [], parts: [], earlierParts: 0 } : { role, texts: [], thoughts: [], calls: [] };
+  return role === 'user' ? { role, results: [], parts: [] } : { role, texts: [], thoughts: [], calls: [] };
 }
 
 function messagesOf(group: MessageGroup): DraftMessage[] {
@@ -93,10 +102,7 @@ function messagesOf(group: MessageGroup): DraftMessage[] {
   }
   if (group.role === 'user') {
     // Templates expect the results directly after the calls.
-    const { results, earlierParts } = group;
-    const parts = group.parts.map((part, at): Part =>
-      typeof part === 'string' || at >= earlierParts ? part : { ...part, isEarlier: true },
-    );
+    const { results, parts } = group;
     return results.length > 0 && parts.length === 0 ? results : [...results, { role: 'user', parts }];
   }
   const thoughts = group.thoughts.filter((text) => text !== '').join('\n\n');

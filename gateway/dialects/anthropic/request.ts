@@ -23,6 +23,7 @@ import {
 import { lenientParser } from '#gateway/inference/request/lenient-parser.ts';
 import { OF_OTHER_APIS, type RefusedFields, refusing, UNAPPLIED } from '#gateway/inference/request/refused-fields.ts';
 import { samplingOf } from '#gateway/inference/request/schema-parts.ts';
+import { budgetOf, templateArgumentsOf, thinkingOf } from '#gateway/inference/request/thinking-fields.ts';
 
 import { conversationOf } from './conversation.ts';
 import { ThreadNotFound } from './errors.ts';
@@ -43,6 +44,8 @@ const parseMessageBody = lenientParser(MessageBody, {
   compaction: ['Ask the model for a summary.'],
 });
 const parsePromptBody = lenientParser(PromptBody, REFUSED);
+
+const THINKING_TYPES = { enabled: 'enabled', adaptive: 'adaptive', between_tools: 'adaptive', disabled: 'disabled' } as const;
 
 /** A request that continues a thread has only the newest messages, so its `thread` cannot be ignored. */
 const Continuation = z.object({ thread: z.object({ type: z.literal('continue') }) });
@@ -99,22 +102,29 @@ function requestOf(sent: PromptBody, sampling: SamplingOptions, reading: Reading
   if (isPrefill && isConstrained(output))
     refuse('messages', 'a last message of the assistant cannot be combined with an output format or a forced tool call; remove it');
   const messages = schema === undefined ? conversation : withSchemaInstruction(conversation, schema, 'response');
-  const reasoning = reasoningFieldsOf(thinkingOf(body, isPrefill, ignored), body.thinking?.budget_tokens);
+  const common = { ...body, thinking: body.thinking && { ...body.thinking, type: THINKING_TYPES[body.thinking.type] } };
+  const reasoning = reasoningFieldsOf(effortOf(body, thinkingOf(common), isPrefill, ignored), budgetOf(common));
   const { schemaNotes, ...fields } = outputFieldsOf(output, ignored);
-  return { schemaNotes, request: checkedChatRequest({ messages, sampling, ...reasoning, ...fields }, output) };
+  return {
+    schemaNotes,
+    request: checkedChatRequest({ messages, sampling, ...reasoning, ...templateArgumentsOf(common), ...fields }, output),
+  };
 }
 
-/** Unlike in the OpenAI API, a model reasons only on request: clients expect the first block to be text. */
-function thinkingOf({ thinking, output_config: config }: PromptBody, isPrefill: boolean, ignored: string[]): Thinking {
-  const isOn = thinking != null && thinking.type !== 'disabled';
-  if (isPrefill && thinking?.type === 'enabled')
-    refuse('thinking', 'cannot be enabled if the last message is the assistant’s; remove either');
+/**
+ * Unlike in the OpenAI API, a model reasons only on request: clients expect the first block to be text.
+ *
+ * @param asked by `thinking` and the template's variables
+ */
+function effortOf({ thinking, output_config: config }: PromptBody, asked: Thinking, isPrefill: boolean, ignored: string[]): Thinking {
+  const isOn = asked === 'auto' ? thinking != null : asked !== 'none';
+  if (isPrefill && isOn && asked !== 'auto') refuse('thinking', 'cannot be enabled if the last message is the assistant’s; remove either');
   if (!isOn || isPrefill) {
     if (isOn) ignored.push('thinking');
     if (config?.effort != null) ignored.push('output_config.effort');
     return 'none';
   }
-  return config?.effort ?? (thinking.type === 'enabled' ? 'on' : 'auto');
+  return config?.effort ?? asked;
 }
 
 function outputOf(body: PromptBody, ignored: string[]): RequestedOutput & { readonly format: { readonly schema: object | undefined } } {

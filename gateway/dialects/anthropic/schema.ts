@@ -13,6 +13,7 @@ import {
   textWithin,
   ToolName,
 } from '#gateway/inference/request/schema-parts.ts';
+import { ThinkingFields } from '#gateway/inference/request/thinking-fields.ts';
 
 /** The request bodies of the Messages API. Fields that these schemas lack are ignored and reported. */
 
@@ -145,6 +146,7 @@ export const PromptBody = z.strictObject({
   output_config: optional(z.strictObject({ effort: Effort, format: optional(OutputFormat) })),
   /** The name of `output_config.format` in its beta. */
   output_format: optional(OutputFormat),
+  chat_template_kwargs: ThinkingFields.chat_template_kwargs,
 });
 export type PromptBody = z.infer<typeof PromptBody>;
 

@@ -35,7 +35,8 @@ const parseEmbeddings = lenientParser(EmbeddingsBody);
 interface Embedding {
   readonly model: string;
   readonly input: string | readonly string[];
-  readonly truncates: boolean;
+  /** Without a value, the model's setting decides. */
+  readonly truncates: boolean | null | undefined;
   /** The client's limit for the tokens of one input. */
   readonly maxTokens?: number | undefined;
   readonly dimensions?: number | undefined;
@@ -77,7 +78,7 @@ export async function embeddingsWhole(context: InferenceContext, call: EndpointC
   const { data, ignored } = await admitAndParse(context, call, parseEmbeddings);
   if (!data.prompt) checkHasNoInput(call.body, 'prompt');
   const render: Embedding['render'] = ([vector = []]) => ({ embedding: [...vector] });
-  return embed(context, call, { model: data.model, input: data.prompt ?? '', truncates: false, ignored, render });
+  return embed(context, call, { model: data.model, input: data.prompt ?? '', truncates: data.truncate, ignored, render });
 }
 
 async function embed(
@@ -100,7 +101,7 @@ async function embed(
   const start = (inputs: string[]): Promise<Whole> =>
     startTask(
       context,
-      { ...call, body: inputs },
+      { ...call, body: { inputs, truncate: truncates } },
       {
         model,
         tier: 'default',

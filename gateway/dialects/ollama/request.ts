@@ -1,3 +1,5 @@
+import { isDeepStrictEqual } from 'node:util';
+
 import type { GenerationRequest } from '#contract/inference/generation.ts';
 import { NO_TOKEN_LIMIT, type SamplingOptions } from '#contract/inference/sampling.ts';
 import { isRecord } from '#contract/json-value.ts';
@@ -12,12 +14,19 @@ import {
   type RequestedTool,
 } from '#gateway/inference/request/chat-request.ts';
 import { lenientParser } from '#gateway/inference/request/lenient-parser.ts';
-import { checkUnapplied, OLLAMA_SAMPLERS, type RefusedFields, refusing } from '#gateway/inference/request/refused-fields.ts';
+import {
+  checkUnapplied,
+  inOptions,
+  OF_OTHER_APIS,
+  type RefusedFields,
+  refusing,
+  UNAPPLIED,
+} from '#gateway/inference/request/refused-fields.ts';
 import { controlTokensOf, samplingOf } from '#gateway/inference/request/schema-parts.ts';
 
 import { type ContextMessage, messagesOfContext } from './context.ts';
 import { asksToThink, conversationOf, partsOf } from './conversation.ts';
-import { ChatBody, GenerateBody } from './schema.ts';
+import { ChatBody, GenerateBody, Options } from './schema.ts';
 import { plainToolNames } from './tool-names.ts';
 
 /** Translates the requests of `/api/chat` and `/api/generate` into the grid's `GenerationRequest`. */
@@ -27,16 +36,35 @@ const DEFAULTS = { temperature: 0.8, topK: 40, topP: 0.9 };
 const PLAIN_TEMPLATE = /^\{\{-?\s*\.Prompt\s*-?\}\}$/;
 const NO_PARAMETERS = { type: 'object', properties: {} };
 
-const REFUSED: RefusedFields = {
-  ...OLLAMA_SAMPLERS,
-  images: ['Put them into a message.'],
+const OPTION_NAMES = Options.keyof().options;
+const OF_OTHERS: RefusedFields = {
+  ...UNAPPLIED,
+  ...OF_OTHER_APIS,
+  ...refusing('max_completion_tokens max_output_tokens', "Use 'options.num_predict'.", [-1]),
   response_format: ["Use 'format'.", [{ type: 'text' }]],
-  quorum: ['Use /v1/chat/completions.', [0, 1]],
-  'options.repetition_penalty': ["Use 'options.repeat_penalty'.", [0, 1]],
+  repetition_penalty: ["Use 'options.repeat_penalty'.", [0, 1]],
+  tool_choice: ['Use /v1/chat/completions.', ['auto']],
+};
+const REFUSED: RefusedFields = {
+  ...OF_OTHERS,
+  ...inOptions({ ...OF_OTHERS, ...refusing('system format think tools', "Move it out of 'options'.") }),
+  ...refusing(OPTION_NAMES.join(' '), "Give it once, in 'options'.", [[]]),
+  ...refusing('prompt suffix template', 'Use /api/generate.'),
+  ...refusing('messages tools', 'Use /api/chat.'),
+  images: ['Put them into a message.'],
   _debug_render_only: ['Use /v1/apply-template.'],
 };
 export const parseChatBody = lenientParser(ChatBody, REFUSED);
 export const parseGenerateBody = lenientParser(GenerateBody, REFUSED);
+
+/** Some clients put options beside `options`, where Ollama ignores them. One that contradicts `options` stays, and is refused. */
+export function withOptionsInPlace(body: unknown): unknown {
+  const given = isRecord(body) && (body['options'] ?? {});
+  if (!isRecord(body) || !isRecord(given)) return body;
+  const moved: string[] = OPTION_NAMES.filter((name) => body[name] != null && isDeepStrictEqual(given[name] ?? body[name], body[name]));
+  const rest = Object.fromEntries(Object.entries(body).filter(([name]) => !moved.includes(name)));
+  return { ...rest, options: { ...given, ...Object.fromEntries(moved.map((name) => [name, body[name]])) } };
+}
 
 /**
  * A request without input gets an empty result, which would hide that its input is in the field of another route.
@@ -83,6 +111,10 @@ export function parseChatRequest(body: unknown, { newSeed, images = 'accepted' }
   });
   if (tools.length < offered.length) ignored.push('tools[]');
   const messages = conversationOf(given, { images, ignored }, renamed);
+  const { system } = data;
+  // Open WebUI repeats the system message in this field.
+  if (system && !messages.some(({ role, content }) => role === 'system' && content.includes(system)))
+    messages.unshift({ role: 'system', content: system });
   const reasoning = { ...reasoningOf(data), ...(given.some(asksToThink) && { thinking: 'on' as const }) };
   const ownNames = new Map(Array.from(renamed, ([name, plain]) => [plain, name]));
   return { ...translate(data, { messages, ...reasoning }, { tools, newSeed, ignored }), ownNames };
@@ -133,8 +165,10 @@ function translate(
   return { model, request, schemaNotes, stream: stream ?? true, ignored, dropsOldMessages: body.truncate !== false };
 }
 
-function optionsOf({ options, logprobs, top_logprobs: alternatives }: Body, randomSeed: () => number): SamplingOptions {
-  const { num_predict: limit, seed, temperature, top_k: topK, top_p: topP, ...others } = options ?? {};
+function optionsOf(body: Body, randomSeed: () => number): SamplingOptions {
+  const { options, logprobs, top_logprobs: alternatives } = body;
+  const limits = [body, options].flatMap((place) => [place?.num_predict ?? 0, place?.max_tokens ?? 0]).filter((limit) => limit > 0);
+  const { seed, temperature, top_k: topK, top_p: topP, ...others } = options ?? {};
   const fields = {
     ...others,
     temperature: temperature ?? DEFAULTS.temperature,
@@ -143,7 +177,7 @@ function optionsOf({ options, logprobs, top_logprobs: alternatives }: Body, rand
     seed: seed === -1 ? null : seed,
   };
   return samplingOf(fields, {
-    maxTokens: limit != null && limit > 0 ? limit : NO_TOKEN_LIMIT,
+    maxTokens: Math.min(NO_TOKEN_LIMIT, ...limits),
     logprobs: logprobs === true ? (alternatives ?? 0) : undefined,
     randomSeed,
   });

@@ -7,6 +7,7 @@ import { isLoadRequest, loadWhole, ollamaDialect } from './completions.ts';
 import { embeddingsWhole, embedWhole } from './embeddings.ts';
 import { withLowerCaseFields } from './field-case.ts';
 import { loadedList, modelDescription, pullStatus, tagList } from './models.ts';
+import { withOptionsInPlace } from './request.ts';
 
 /** The release of Ollama whose API the grid follows. Clients compare it with the oldest one that they support. */
 const OLLAMA_VERSION = '0.24.0';
@@ -30,7 +31,8 @@ export function ollamaRoutes(serve: Serve, context: StreamingContext): void {
   });
   for (const endpoint of ['chat', 'generate'] as const) {
     serve(`POST /api/${endpoint}`, async (checked) => {
-      const call = callOf(checked);
+      const sent = callOf(checked);
+      const call = { ...sent, body: withOptionsInPlace(sent.body) };
       if (isLoadRequest(endpoint, call.body)) return sendWhole(checked.reply, await loadWhole(context, endpoint, call));
       return serveCompletion(context, ollamaDialect(endpoint, call.body, args.host.clock), call, checked.reply);
     });

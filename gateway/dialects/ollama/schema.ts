@@ -37,7 +37,9 @@ const { logit_bias: _bias, repetition_penalty: _penalty, ...sampling } = Samplin
 /** Ollama truncates a fraction where it expects an integer, and llama.cpp treats a value beyond these bounds as the bound. */
 const within = (least: number, most: number) => z.number().overwrite((value) => Math.min(most, Math.max(least, value)));
 const integer = (least = -Infinity, most = Infinity) => optional(within(least, most).overwrite(Math.trunc));
-const Options = z.strictObject({
+/** Open WebUI sends them outside `options` too. */
+const LimitFields = { num_predict: integer(), max_tokens: integer() };
+export const Options = z.strictObject({
   ...sampling,
   temperature: optional(within(0, Infinity).max(2)),
   top_p: optional(within(0, 1)),
@@ -45,7 +47,7 @@ const Options = z.strictObject({
   top_k: integer(0, 1_000_000),
   seed: integer(),
   repeat_last_n: integer(-1),
-  num_predict: integer(),
+  ...LimitFields,
 });
 /** A duration such as `5m`, or seconds. */
 const KeepAlive = optional(z.union([z.string().max(100), z.number()], 'expected a duration such as "5m", or seconds'));
@@ -55,6 +57,8 @@ const CompletionFields = {
   stream: optional(z.boolean()),
   format: optional(z.union([z.enum(['', 'json']), JsonSchema], 'expected "json" or a JSON Schema')),
   options: optional(Options),
+  ...LimitFields,
+  system: optional(Text),
   think: optional(
     z.union(
       [z.boolean(), z.enum(EFFORT_LEVELS), z.int().min(-1)],
@@ -78,7 +82,6 @@ export const GenerateBody = z.strictObject({
   ...CompletionFields,
   prompt: optional(Text),
   suffix: optional(Text),
-  system: optional(Text),
   images: Images,
   raw: optional(z.boolean()),
   template: z.unknown().optional().describe('Only `{{ .Prompt }}`.'),
@@ -95,7 +98,7 @@ export const EmbedBody = z.strictObject({
 });
 
 /** The request of `/api/embeddings`, which preceded `/api/embed`. */
-export const EmbeddingsBody = z.strictObject({ model: ModelName, prompt: optional(Text) });
+export const EmbeddingsBody = z.strictObject({ model: ModelName, prompt: optional(Text), truncate: optional(z.boolean()) });
 
 /** Older Ollama clients send `name`. */
 export const ShowBody = z.strictObject({ model: optional(z.string().max(200)), name: optional(z.string().max(200)) });

@@ -20,6 +20,9 @@ export function customParameters(regex: string | undefined): object {
 /** The grammar of a custom tool's input. The model is shown it, and a regular expression is also enforced. */
 export const InputGrammar = { syntax: z.string().max(40), definition: Text };
 
+/** The tools that Codex offers unasked with a Lark grammar. It parses their input itself, and returns a syntax error to the model. */
+export const CHECKED_BY_CLIENT = /(?:^|__)(?:apply_patch|exec|js_repl)$/;
+
 export function describeCustomTool(description: string | null | undefined, grammar?: { syntax: string; definition: string }): string {
   const format = grammar === undefined ? '' : `The input must follow this ${grammar.syntax} grammar:\n${grammar.definition}`;
   return [description ?? '', format.toWellFormed()].filter((text) => text !== '').join('\n\n');

@@ -4,7 +4,7 @@ import type { ToolCall, ToolChoice } from '#contract/inference/generation.ts';
 import { checkToolNames, onlyBuiltInTools, type RequestedTool } from '#gateway/inference/request/chat-request.ts';
 import { CallId, JsonSchema, optional, Text, ToolName } from '#gateway/inference/request/schema-parts.ts';
 
-import { customArguments, customParameters, describeCustomTool, InputGrammar } from './custom-tools.ts';
+import { CHECKED_BY_CLIENT, customArguments, customParameters, describeCustomTool, InputGrammar } from './custom-tools.ts';
 import { refuse } from './errors.ts';
 
 /** The tools of a chat request, the choice among them, and earlier calls. */
@@ -84,6 +84,8 @@ export function callOf(call: z.infer<typeof Call>): ToolCall {
 
 export interface OfferedTool extends RequestedTool {
   readonly isCustom: boolean;
+  /** Its input has a grammar that the model is only shown. */
+  readonly isUnchecked?: boolean;
 }
 
 const NO_PARAMETERS = { type: 'object', properties: {}, additionalProperties: false };
@@ -111,10 +113,29 @@ function offeredOf(tool: z.infer<typeof Tool>, index: number, ignored: string[])
     const regex = grammar?.syntax === 'regex' ? grammar.definition : undefined;
     const input = { parameters: customParameters(regex), isStrict: false, isChecked: regex !== undefined };
     const param = `tools[${index}].custom`;
-    return [{ param, schemaParam: `${param}.format`, name, description, ...input, isCustom: true }];
+    return [
+      {
+        param,
+        schemaParam: `${param}.format`,
+        name,
+        description,
+        ...input,
+        isCustom: true,
+        isUnchecked: grammar !== undefined && regex === undefined,
+      },
+    ];
   }
   ignored.push(`tools[].type=${tool.type}`);
   return [];
+}
+
+/** @throws BadChatRequest if the model may call a tool whose grammar nobody checks */
+function checkGrammars(tools: readonly OfferedTool[], choice: ToolChoice): void {
+  for (const { name, schemaParam, isUnchecked } of tools) {
+    const isCallable = typeof choice === 'string' ? choice !== 'none' : choice.name === name;
+    if (isUnchecked === true && isCallable && !(choice === 'auto' && CHECKED_BY_CLIENT.test(name)))
+      refuse(schemaParam, "the grid enforces no Lark grammar; use the syntax 'regex', or move the grammar into the tool's description");
+  }
 }
 
 const nameOf = (tool: z.infer<typeof NamedTool>): string => (tool.type === 'custom' ? tool.custom : tool.function).name;
@@ -145,6 +166,7 @@ export function toolsOf(body: ToolFields, ignored: string[]): { tools: OfferedTo
     tools = tools.filter(({ name }) => allowed.has(name));
     choice = modeOf(given.allowed_tools.mode);
   } else choice = { name: checked(nameOf(given)) };
+  checkGrammars(tools, choice);
   if (tools.length > 0) return { tools, choice };
   if (choice === 'required') refuse('tool_choice', "needs 'tools'");
   if (given === 'auto' && body.tools?.[0] !== undefined) throw onlyBuiltInTools(body.tools[0].type);

@@ -12,16 +12,24 @@ import {
   checkedChatRequest,
   isConstrained,
   mayCallTools,
+  NEXT_TURN,
   outputFieldsOf,
   reasoningFieldsOf,
 } from '#gateway/inference/request/chat-request.ts';
-import { checkUnapplied, OF_OTHER_APIS, OLLAMA_SAMPLERS, refusing } from '#gateway/inference/request/refused-fields.ts';
+import { checkUnapplied, inOptions, OF_OTHER_APIS, refusing, SAMPLERS } from '#gateway/inference/request/refused-fields.ts';
 
 import { ResponseFormat, schemaOf, Verbosity, withSchema, withVerbosity } from './answer-format.ts';
 import { refuse } from './errors.ts';
 import { bodyParser } from './request-body.ts';
 import { RunFields, runOf, StreamFields, streamOf } from './schema-run.ts';
-import { budgetOf, ReasoningFields, reasoningOf, templateArgumentsOf, ThinkingFields, thinkingOf } from './schema-thinking.ts';
+import {
+  budgetOf,
+  ReasoningFields,
+  reasoningOf,
+  templateArgumentsOf,
+  ThinkingFields,
+  thinkingOf,
+} from '#gateway/inference/request/thinking-fields.ts';
 import { Call, callOf, Choice, Tool, toolsOf } from './schema-tools.ts';
 import { BadImage } from '#gateway/inference/images.ts';
 import {
@@ -99,7 +107,7 @@ export const Body = z.strictObject({
 type Body = z.infer<typeof Body>;
 const parseBody = bodyParser(Body, {
   ...OF_OTHER_APIS,
-  ...OLLAMA_SAMPLERS,
+  ...inOptions(SAMPLERS),
   ...refusing('tools[].parameters tools[].input_schema tools[].function.input_schema', "Put the schema into 'function.parameters'."),
   add_special_tokens: ['The chat template adds them.'],
 });
@@ -170,7 +178,7 @@ function messagesOf({ messages }: Body, reading: Reading): ChatMessage[] {
     if (message.role === 'assistant') return assistantMessageOf(message, heading, reading.ignored);
     if (message.role === 'user') {
       const parts = [...heading, ...ollamaImages(message.images, at), ...partsOf(message.content, at)];
-      return { role: 'user', parts, isHeaded: headed.has(message) };
+      return { role: 'user', parts };
     }
     return { role: 'system', parts: [...heading, textOf(message.content)] };
   });
@@ -239,12 +247,18 @@ function checkOptions(sent: unknown, body: Body): void {
   check('num_predict', "Use 'max_tokens'.", [-1, -2, body.max_completion_tokens ?? body.max_tokens]);
 }
 
-/** vLLM's two switches may only confirm what the role of the last message decides. @throws BadChatRequest */
-function checkContinuation({ messages, add_generation_prompt: opens, continue_final_message: continues }: Body): void {
-  const isPrefill = messages.at(-1)?.role === 'assistant';
-  const why = "the grid continues the last message if it is the assistant's, and otherwise begins a new one";
-  if (opens === isPrefill) refuse('add_generation_prompt', why);
-  if (continues === !isPrefill) refuse('continue_final_message', why);
+/** Applies vLLM's two switches. Without them, the text of a last message of the assistant is continued. @throws BadChatRequest */
+function withContinuation(messages: ChatMessage[], body: Body): ChatMessage[] {
+  const { add_generation_prompt: opens, continue_final_message: continues } = body;
+  if (opens === true && continues === true)
+    refuse('add_generation_prompt', "conflicts with 'continue_final_message'; leave one of them out");
+  const last = messages.at(-1);
+  if (last?.role === 'assistant' && last.toolCalls === undefined)
+    return last.content !== '' && (opens ?? continues === false) ? [...messages, NEXT_TURN] : messages;
+  const why =
+    'only a last message of the assistant can be continued; leave this field out, or send a prompt of your own to /v1/completions';
+  if (continues === true) refuse('continue_final_message', why);
+  return opens === false ? refuse('add_generation_prompt', why) : messages;
 }
 
 /** Characters in all messages together, far below what a link carries. */
@@ -280,9 +294,8 @@ export function parseChatRequest(body: unknown, randomSeed: () => number, images
   const { data, ignored } = parseBody(body);
   ignored.push(...overriddenIn(data));
   checkOptions(body, data);
-  checkContinuation(data);
   const streaming = streamOf(data, ignored);
-  const thinking = thinkingOf(data, refuse);
+  const thinking = thinkingOf(data);
   const { tools, choice } = toolsOf(data, ignored);
   const customTools = tools.filter(({ isCustom }) => isCustom).map(({ name }) => name);
   const isStrict = data.response_format?.type === 'json_schema' && data.response_format.json_schema?.strict === true;
@@ -290,15 +303,16 @@ export function parseChatRequest(body: unknown, randomSeed: () => number, images
   const output = { tools, choice, parallel: data.parallel_tool_calls ?? true, format };
   if (data.continue_final_message === true && isConstrained(output))
     refuse('continue_final_message', "cannot be combined with 'response_format' or a forced tool call; leave one of them out");
+  const conversation = withContinuation(withOneSystem(messagesOf(data, { images, ignored })), data);
   const { schemaNotes, ...request } = {
-    messages: withSchema(withVerbosity(withOneSystem(messagesOf(data, { images, ignored })), data.verbosity), data.response_format),
+    messages: withSchema(withVerbosity(conversation, data.verbosity), data.response_format),
     sampling: samplingOf(data, {
       maxTokens: data.max_completion_tokens ?? data.max_tokens ?? NO_TOKEN_LIMIT,
       logprobs: data.logprobs === true ? (data.top_logprobs ?? 0) : undefined,
       randomSeed,
     }),
     ...reasoningFieldsOf(thinking, budgetOf(data)),
-    ...templateArgumentsOf(data, refuse),
+    ...templateArgumentsOf(data),
     ...(data.documents?.length ? { needsDocuments: true as const } : {}),
     ...runOf(data),
     ...outputFieldsOf(output, ignored),

@@ -1,4 +1,4 @@
-import { type ChatImage, hasContent, imagesOf, MAX_IMAGE_BYTES, newestUserMessages, noteFor } from '#contract/inference/chat-image.ts';
+import { type ChatImage, contentTexts, imagesOf, MAX_IMAGE_BYTES, newestUserMessages, noteFor } from '#contract/inference/chat-image.ts';
 import type { ChatMessage, GenerationRequest } from '#contract/inference/generation.ts';
 import { sha256Hex } from '#runtime/identity/digest.ts';
 import { messageSize } from '#runtime/link/message-size.ts';
@@ -28,7 +28,7 @@ export async function withPlainImages(request: GenerationRequest, tenant: string
   const growth = Math.max(0, Math.min(unused, MAX_BYTES - messageSize(request, Number.POSITIVE_INFINITY))) / unknown.length;
   const orders = unknown.map(({ data }) => ({ data, maxLength: data.length + growth }));
   const results = await convertImages(tenant, orders);
-  const newest = newestUserMessages(request.messages ?? [], hasContent);
+  const newest = newestUserMessages(request.messages ?? [], contentTexts);
   const messages = request.messages?.map((sent): ChatMessage => {
     const { images: given = [], ...message } = sent;
     let { content } = message;
@@ -38,7 +38,7 @@ export async function withPlainImages(request: GenerationRequest, tenant: string
       if (result === 'unchanged') return { ...image, at };
       if (typeof result !== 'string') return { ...result, at, original: sha256Hex(Buffer.from(image.data, 'base64')) };
       if (newest.has(sent))
-        throw new BadChatRequest('invalid_image', '', `Invalid image ${number + 1} of the last message: ${REASONS[result]}.`);
+        throw new BadChatRequest('invalid_image', '', `Invalid image ${number + 1} of a new message: ${REASONS[result]}.`);
       ignored.push('images');
       content = content.slice(0, at) + noteFor('An image') + content.slice(at);
       return [];

@@ -5,7 +5,7 @@ import { BadImage, type Image, ImageReader, joinParts } from '../images.ts';
 import { BadChatRequest } from './bad-request.ts';
 
 /**
- * Reads the attachments of a conversation. One that the model cannot read is refused in the user's newest message. Anywhere else it becomes
+ * Reads the attachments of a conversation. One that the model cannot read is refused in the user's newest messages. Anywhere else it becomes
  * a note for the model, because clients resend what they hold, so that a refusal would repeat with every later request.
  */
 
@@ -16,21 +16,15 @@ export interface Attachment {
   readonly field: string;
   /** Its place in the request. Absent if it is never refused. */
   readonly path?: string;
-  /** The attachment comes from an earlier message that was merged into this message. */
-  readonly isEarlier?: true;
   /** Decodes an image. Absent for other attachments. @throws BadImage */
   readonly read?: (images: ImageReader) => Image;
 }
 
 export type Part = string | Attachment;
 
-const hasText = (parts: readonly Part[]): boolean => parts.some((part) => typeof part === 'string' && /\S/.test(part));
-
 /** A message whose attachments have not been read yet. */
 export interface DraftMessage extends Omit<ChatMessage, 'content' | 'images'> {
   readonly parts: readonly Part[];
-  /** The first part is the speaker's name, which is no text of the message's own. */
-  readonly isHeaded?: boolean;
 }
 
 export interface Reading {
@@ -49,9 +43,8 @@ export function withAttachments(drafts: readonly DraftMessage[], { images, ignor
   const reader = new ImageReader();
   const leftOut = new Set<string>();
 
-  function read(part: Part, isInNewest: boolean): string | Image {
+  function read(part: Part, isNew: boolean): string | Image {
     if (typeof part === 'string') return part;
-    const isNew = isInNewest && part.isEarlier !== true;
     // A new image that only another device could read gets the error of the pool or the engine, which names the fix.
     const isRead = images !== 'text only' && (images !== 'no device' || isNew);
     try {
@@ -64,17 +57,9 @@ export function withAttachments(drafts: readonly DraftMessage[], { images, ignor
     return noteFor(part.what);
   }
 
-  const newest = new Set(
-    Array.from(
-      newestUserMessages(
-        sent,
-        ({ parts, isHeaded }) => hasText(parts.slice(isHeaded ? 1 : 0)),
-        ({ parts }) => parts.some((part) => typeof part !== 'string'),
-      ),
-      ({ parts }) => parts,
-    ),
-  );
-  const messages = drafts.toReversed().map(({ role, parts, isHeaded: _isHeaded, ...rest }): ChatMessage => {
+  const asked = newestUserMessages(sent, ({ parts }) => parts.filter((part) => typeof part === 'string'));
+  const newest = new Set(Array.from(asked, ({ parts }) => parts));
+  const messages = drafts.toReversed().map(({ role, parts, ...rest }): ChatMessage => {
     return { role, ...joinParts(parts.map((part) => read(part, newest.has(parts)))), ...rest };
   });
   for (const field of leftOut) ignored.push(field);

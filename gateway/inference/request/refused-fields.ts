@@ -26,7 +26,10 @@ export const SAMPLERS: RefusedFields = {
   ...refusing('top_n_sigma adaptive_target', USE_SAMPLERS, [-1, 0]),
 };
 
-export const OLLAMA_SAMPLERS: RefusedFields = Object.fromEntries(Object.entries(SAMPLERS).map(([name, rule]) => [`options.${name}`, rule]));
+/** The same fields in Ollama's `options`. */
+export function inOptions(refused: RefusedFields): RefusedFields {
+  return Object.fromEntries(Object.entries(refused).map(([name, rule]) => [`options.${name}`, rule]));
+}
 
 const USE_TOOLS = "Use 'tools' and 'tool_calls'.";
 const OWN_TEMPLATE = "The grid applies the model's own chat template; send a prompt of your own to /v1/completions.";
@@ -51,7 +54,7 @@ export const UNAPPLIED: RefusedFields = {
   ...refusing('ignore_eos min_tokens stop_token_ids include_stop_str_in_output repetition_detection n_indent', USE_LIMITS),
   ...refusing('n_predict num_predict t_max_predict_ms', USE_LIMITS, [-1]),
   ...refusing('n_probs post_sampling_probs logprob_token_ids', "Use 'logprobs'."),
-  prompt_logprobs: ["Use /v1/completions with 'echo' and 'logprobs'.", []],
+  prompt_logprobs: ["Only a pulled model scores a prompt: send it to /v1/completions with 'echo' and 'logprobs'.", []],
   ...refusing(
     'return_tokens return_token_ids return_tokens_as_token_ids return_prompt_text',
     'Use /v1/tokenize or /v1/apply-template for the tokens or the text of a prompt.',
@@ -77,14 +80,11 @@ const OTHER_ROUTE = "It belongs to another API; use this API's own field, or tha
 export const OF_OTHER_APIS: RefusedFields = {
   ...refusing('system instructions documents previous_response_id stop stop_sequences text output_config output_format', OTHER_ROUTE),
   ...refusing('reasoning reasoning_effort min_p frequency_penalty presence_penalty repeat_last_n', OTHER_ROUTE),
-  ...refusing('messages logit_bias logprobs deterministic', OTHER_ROUTE),
+  ...refusing('messages logit_bias logprobs deterministic chat_template_kwargs', OTHER_ROUTE),
   ...refusing('max_tokens max_completion_tokens max_output_tokens seed', OTHER_ROUTE, [-1]),
   ...refusing('thinking_token_budget thinking_budget thinking_budget_tokens reasoning_budget reasoning_budget_tokens', OTHER_ROUTE, [-1]),
   ...refusing('enable_thinking think thinking', OTHER_ROUTE, []),
   ...refusing('n quorum repeat_penalty repetition_penalty', OTHER_ROUTE, [0, 1]),
-  chat_template_kwargs: [
-    "Send it to /v1/chat/completions. Here, 'reasoning.effort' (Responses) or 'thinking' (Messages) controls reasoning.",
-  ],
   response_format: [OTHER_ROUTE, [{ type: 'text' }]],
   verbosity: [OTHER_ROUTE, ['medium']],
   parallel_tool_calls: [OTHER_ROUTE, [true]],

@@ -128,6 +128,9 @@ describe('reranking', () => {
     expect((await grid.corpgrid('models', 'set', model, '--truncate', 'on')).stdout).toContain('--truncate on');
     expect([await ask(), await ask({ truncate: false })]).toMatchObject([{ usage: { prompt_tokens: BERT_CONTEXT } }, refusal]);
     const text = `${foxes(1_000)} sky`;
+    const askOllama = async (more = {}) =>
+      (await call(grid.url, 'POST', '/api/embeddings', { key, body: { model, prompt: text, ...more } })).status;
+    if (route === 'embeddings') expect([await askOllama(), await askOllama({ truncate: false })]).toEqual([200, 400]);
     const left = { ...('input' in fields ? { input: text } : { documents: [text] }), truncation_side: 'left' };
     const values = ({ data, results }: { data?: unknown; results?: unknown }): unknown => data ?? results;
     expect(values(await ask(left))).toEqual(values(await ask({ ...left, truncate: true })));

@@ -5,7 +5,7 @@ import { isRecord } from '#contract/json-value.ts';
 import { piecesOf, textsIn } from '#gateway/inference/request/unknown-text.ts';
 import { unknownFieldFilter } from '#gateway/inference/request/unknown-fields.ts';
 
-import { Effort } from '../schema-thinking.ts';
+import { Effort } from '#gateway/inference/request/thinking-fields.ts';
 import type { ConversationItem } from './conversation-items.ts';
 import { Tool } from './response-tools.ts';
 

@@ -21,7 +21,7 @@ import { Verbosity } from '../answer-format.ts';
 import { BadChatRequest, refuse } from '../errors.ts';
 import { bodyParser } from '../request-body.ts';
 import { RunFields, StreamFields } from '../schema-run.ts';
-import { BudgetFields, Effort } from '../schema-thinking.ts';
+import { BudgetFields, Effort, ThinkingFields } from '#gateway/inference/request/thinking-fields.ts';
 import { CALL_FIELDS, type ChatRequest, parseChatRequest } from '../schema.ts';
 import { Content, type ConversationItem, Item } from './conversation-items.ts';
 import { type KeptExchange, NOTHING_KEPT, type Referable } from './kept-responses.ts';
@@ -67,6 +67,7 @@ export const Body = z.strictObject({
   max_output_tokens: optional(TokenLimit),
   ...SamplingFields,
   ...BudgetFields,
+  chat_template_kwargs: ThinkingFields.chat_template_kwargs,
   tools: optional(z.array(Tool)),
   tool_choice: optional(Choice),
   parallel_tool_calls: optional(z.boolean()),
@@ -199,6 +200,7 @@ function chatBodyOf(body: Body, items: readonly ConversationItem[], tools: reado
     parallel_tool_calls: body.parallel_tool_calls,
     reasoning_effort: others.findLast(({ effort }) => effort !== undefined)?.effort ?? body.reasoning?.effort,
     reasoning: { max_tokens: body.reasoning?.max_tokens },
+    chat_template_kwargs: body.chat_template_kwargs,
     response_format: type === 'json_schema' ? { type, json_schema: schema } : { type },
     verbosity: text?.verbosity,
     deterministic: body.deterministic,

@@ -3,6 +3,7 @@ import { describe, expect, it } from 'vitest';
 
 import { type ImageInput, MAX_IMAGES } from '#contract/inference/chat-image.ts';
 import { type ChatMessage, GenerationRequest } from '#contract/inference/generation.ts';
+import { RefusedTurns } from '#gateway/inference/refused-turns.ts';
 import { CHAT, MESSAGES, type Parsed, PICTURE, REPLY, RESPONSES, user } from '#tests/support/api-conversations.ts';
 import { HISTORIES } from '#tests/support/request-cases.ts';
 
@@ -37,9 +38,35 @@ describe.each([CHAT, RESPONSES, MESSAGES])('a conversation in the $name API', (a
     expect(() => api.parse([user([api.pdf]), ...after])).toThrow('send its content as text');
   });
 
-  it('has a note for an attachment that an agent sends as the user’s after a tool’s result', () => {
-    const { request } = api.parse([user('Go.'), api.call('c'), api.result('c', 'Read.'), user([api.pdf])]);
-    expect(request.messages?.at(-1)).toEqual(note('user'));
+  const captioned = (text: string): object => user([{ type: api === RESPONSES ? 'input_text' : 'text', text }, api.pdf]);
+  const afterResult = [user('Go.'), api.call('c'), api.result('c', 'Read.')];
+
+  it.each([' ', 'Attached media from tool result:', 'Here are the images from the tool results above.', '<tool_result tool_name="f">'])(
+    'has a note for an attachment that an agent sends as the user’s after a tool’s result, with "%s"',
+    (text) => expect(api.parse([...afterResult, captioned(text)]).request.messages?.at(-1)).toEqual(note('user')),
+  );
+
+  it.each([
+    ['with a caption before the question', [captioned('Invoice:'), user('Total?')]],
+    ['with a question after a tool’s result', [...afterResult, captioned('Stop. Total of this?')]],
+    ['between a tool’s result and the question', [...afterResult, user([api.pdf]), user('Total?')]],
+  ])('is refused for the user’s attachment %s', (_title, messages) => expect(() => api.parse(messages)).toThrow('cannot be read'));
+
+  it('goes on after a refused attachment, only for the key that has had the error', async () => {
+    const refused = new RefusedTurns();
+    const field = api === RESPONSES ? 'input' : 'messages';
+    const send = (keyId: string, ...messages: object[]): Promise<Parsed> =>
+      refused.parse({ by: { keyId }, body: { [field]: messages } } as never, async ({ body }) => api.parse(Object(body)[field]));
+    const [first, next] = [user([api.pdf]), user('Never mind.')];
+    for (let again = 0; again < 2; again++) await expect(send('a', first)).rejects.toThrow('cannot be read');
+    expect(messagesOf(await send('a', first, next))).toMatchObject([note('user'), { role: 'assistant' }, next]);
+    const joined = (...texts: string[]): object =>
+      user([api.pdf, ...texts.map((text) => ({ type: api === RESPONSES ? 'input_text' : 'text', text }))]);
+    await expect(send('a', joined('Total?'))).rejects.toThrow('cannot be read');
+    expect(messagesOf(await send('a', joined('Total?\n', 'Never mind.')))).toMatchObject([note('user'), { role: 'assistant' }, next]);
+    await expect(send('a', first, captioned('This one?'))).rejects.toThrow('cannot be read');
+    await expect(send('b', first, user('Total?'))).rejects.toThrow('cannot be read');
+    await expect(send('b', first, user('Date?'))).rejects.toThrow('cannot be read');
   });
 
   it('is refused for an attachment of a user who has interrupted a call, and not for that of a result without a call', () => {
@@ -185,12 +212,6 @@ it('a Messages conversation may have blocks and files that only Anthropic can re
     [note('user')],
     ['messages[].content[].type=container_upload', MESSAGES.fields.image],
   ]);
-});
-
-it.each([CHAT, RESPONSES, MESSAGES])('$name: a refused image does not refuse the user’s next message', (api) => {
-  const first = { role: 'user', content: [api.image(REMOTE), { type: api === RESPONSES ? 'input_text' : 'text', text: 'Look.' }] };
-  expect(() => api.parse([first])).toThrow();
-  expect(JSON.stringify(api.parse([first, { role: 'user', content: 'never mind' }]).request.messages)).toMatch(NOTE);
 });
 
 describe('the items of Codex', () => {

@@ -238,24 +238,20 @@ describe.each(ENDPOINTS)('$name', (endpoint) => {
   });
 });
 
-it.each(['/v1/chat/completions', '/v1/responses', '/v1/messages'])('%s drops no field that the chat API defines', (name) => {
-  const [chat] = ENDPOINTS;
-  const endpoint = ENDPOINTS.find((each) => each.name === name) as Endpoint;
-  const fields = [...(chat?.fields ?? []), ...words('system instructions max_output_tokens stop_sequences options.num_predict')];
-  const dropped = fields.filter((field) => !endpoint.fields.includes(field) && !HARMLESS.has(field) && !NEEDS_OTHERS.has(field));
-  const own = { ...endpoint, values: {} };
-  expect(dropped.filter((field) => (name.includes('chat') || !field.includes('.')) && outcomeOf(own, field) === 'none')).toEqual([]);
-});
+it.each(['/v1/chat/completions', '/v1/responses', '/v1/messages', '/api/chat', '/api/generate'])(
+  '%s drops no field that the chat API defines',
+  (name) => {
+    const [chat] = ENDPOINTS;
+    const endpoint = ENDPOINTS.find((each) => each.name === name) as Endpoint;
+    const fields = [...(chat?.fields ?? []), ...words('system instructions max_output_tokens stop_sequences options.num_predict')];
+    const dropped = fields.filter((field) => !endpoint.fields.includes(field) && !HARMLESS.has(field) && !NEEDS_OTHERS.has(field));
+    const own = { ...endpoint, values: {} };
+    expect(dropped.filter((field) => (name.includes('chat') || !field.includes('.')) && outcomeOf(own, field) === 'none')).toEqual([]);
+  },
+);
 
 describe('a refused field', () => {
   const chat = (fields: Body): readonly string[] => parseChatRequest({ model: 'm', messages: MESSAGES, ...fields }, seed).ignored;
-
-  it.each([true, false])('is not one that confirms whether the last message is continued (%s)', (continues) => {
-    const messages = continues ? [...MESSAGES, { role: 'assistant', content: 'Th' }] : MESSAGES;
-    expect(chat({ messages, add_generation_prompt: !continues, continue_final_message: continues })).toEqual([]);
-    expect(() => chat({ messages, add_generation_prompt: continues })).toThrow('add_generation_prompt');
-    expect(() => chat({ messages, continue_final_message: !continues })).toThrow('continue_final_message');
-  });
 
   it.each([
     [{ regex: 'a+' }, 'regex'],

@@ -10,6 +10,7 @@ import { serveCompletion } from '#gateway/inference/completion.ts';
 import type { Dialect } from '#gateway/inference/dialect.ts';
 import { ModelRefused } from '#gateway/inference/errors.ts';
 import { KeptStreams } from '#gateway/inference/kept-streams.ts';
+import { RefusedTurns } from '#gateway/inference/refused-turns.ts';
 import { openReply } from '#gateway/inference/reply.ts';
 import { GridError } from '#runtime/errors.ts';
 import { virtualHost } from '#runtime/simulation/virtual-host.ts';
@@ -75,7 +76,7 @@ function endpointWith(generate: (sink: GenerationSink) => void) {
   } as unknown as GatewayArgs;
   const limits = { requestsPerMinute: null, tokensPerMinute: 10_000, monthlyTokens: null };
   const admission = new AdmissionControl({ keyLimits: async () => limits, usageSums: async () => [] }, host.clock);
-  const context = { args, admission, streams: new KeptStreams(host) };
+  const context = { args, admission, streams: new KeptStreams(host), refusedTurns: new RefusedTurns() };
   const by = { keyId: 'key', tenant: 't', name: 'k', role: 'submitter' } as const;
   const app = fastify();
   onTestFinished(() => app.close());

@@ -15,6 +15,7 @@ import { serveCompletion } from '#gateway/inference/completion.ts';
 import type { Dialect } from '#gateway/inference/dialect.ts';
 import { KEEP_ALIVE_MS } from '#gateway/inference/event-stream.ts';
 import { KeptStreams } from '#gateway/inference/kept-streams.ts';
+import { RefusedTurns } from '#gateway/inference/refused-turns.ts';
 import { virtualHost } from '#runtime/simulation/virtual-host.ts';
 
 /** The resumable stream of a completion that is silent for two intervals before its first token, and for two in the middle of its text. */
@@ -33,7 +34,7 @@ async function slowStream(dialect: Dialect, payload: object): Promise<string> {
   const limits = { requestsPerMinute: null, tokensPerMinute: null, monthlyTokens: null };
   const admission = new AdmissionControl({ keyLimits: async () => limits, usageSums: async () => [] }, host.clock);
   const by = { keyId: 'key', tenant: 't', name: 'k', role: 'submitter' } as const;
-  const context = { args, admission, streams: new KeptStreams(host) };
+  const context = { args, admission, streams: new KeptStreams(host), refusedTurns: new RefusedTurns() };
   const app = fastify();
   onTestFinished(() => app.close());
   app.post('/', (request, reply) => serveCompletion(context, dialect, { by, body: request.body, requestId: randomUUID() }, reply));

@@ -65,7 +65,7 @@ describe('the images that an engine gets', () => {
 
   it('include no damaged one: a new one is refused, and an earlier one becomes a note', async () => {
     const given = [(await numberPicture().webp().toBuffer()).subarray(0, 100), png([1, 2, 3])];
-    await expect(convert(given)).rejects.toThrow('Invalid image 1 of the last message: it is damaged');
+    await expect(convert(given)).rejects.toThrow('Invalid image 1 of a new message: it is damaged');
     const { request, ignored } = await convert(given, { role: 'assistant', content: 'Hm.' }, { role: 'user', content: 'Go on.' });
     const content = '[An image is left out here, because you cannot read it.]';
     expect([request.messages?.[0], ignored]).toMatchObject([{ content, images: [{ at: content.length }] }, ['images']]);

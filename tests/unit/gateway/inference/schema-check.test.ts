@@ -29,7 +29,7 @@ async function outcomeOf(fields: object, text: string, finish: 'stop' | 'length'
 it.each([
   ["reply violates its schema ('uniqueItems' at #)", formatOf(UNIQUE), '[1, 1]'],
   ["'uniqueItems'", formatOf(UNIQUE), '<think>Hm.</think>\n\n[1, 1]'],
-  ['not JSON', formatOf(UNIQUE), 'Two.'],
+  ['not JSON: "Two."', formatOf(UNIQUE), 'Two.'],
   ['not JSON', { ...formatOf(UNIQUE), stop: [','] }, '[1'],
   ["'pattern' cannot be checked", formatOf({ pattern: '(' }), '"a"'],
   ['its references', formatOf({ items: { $ref: 'other.json' } }), '[1]'],
@@ -74,6 +74,8 @@ it.each([
   [{ items: { $ref: '#age' }, $defs: { a: { $anchor: 'age', type: 'integer' } } }, [1], ['a']],
   [{ type: 'string', enum: ['a'], nullable: true }, null, 'b'],
   [{ anyOf: [{ type: 'string' }, { type: 'number' }], nullable: true }, null, true],
+  [{ oneOf: [{ type: 'string' }, { type: 'null' }], nullable: true }, null, 1],
+  [{ oneOf: [{ type: 'number', nullable: true }, { minimum: 5 }], nullable: true }, null, 7],
   [{ allOf: [{ type: 'string' }], nullable: true }, null, 1],
   [{ $ref: '#/$defs/a', nullable: true, $defs: { a: { type: 'string' } } }, null, 1],
   [{ format: 'date-time' }, '2024-01-02T03:04:00', '2023-02-29T03:04:00'],

@@ -94,12 +94,6 @@ it.each([
   expect(ignoredOf(servedBy('vllm'), { ...request, sampling: { stop: [stop] } }).includes('unverified=stop')).toBe(isUnverified);
 });
 
-it('tools beside a schema are unverified on an unknown server, unless a call is forced', () => {
-  const entriesOf = (choice: string): string[] => ignoredOf(servedBy('other'), { toolUse: { tools: [], choice }, jsonSchema: '{}' });
-  expect(entriesOf('auto')).toContain('unverified=tools_with_schema');
-  expect(entriesOf('required')).not.toContain('unverified=tools_with_schema');
-});
-
 it('a request against reasoning is unverified for a template without a switch', () => {
   function entriesOf(hasThinkingSwitch: boolean, givenFields: string[]): string[] {
     const template = { reasoning: {}, hasThinkingSwitch } as ServerTemplate;

@@ -8,6 +8,7 @@ import { UNKNOWN_TRAITS, type UpstreamTraits } from '#agent/inference/upstream/u
 import { termsOf } from '#agent/models/upstream-offers.ts';
 import type { GenerationRequest, ToolUse } from '#contract/inference/generation.ts';
 import type { ModelTask } from '#contract/inference/model-task.ts';
+import { NO_TOKEN_LIMIT } from '#contract/inference/sampling.ts';
 import { callsAsText } from '#contract/inference/tool-text.ts';
 import { realHost } from '#runtime/host.ts';
 import { events, json, type Reply, scriptedHttp } from '#tests/support/scripted-http.ts';
@@ -316,11 +317,36 @@ describe('a hosted API', () => {
     expect(await ask({ givenFields: ['temperature', 'topP'] })).toMatchObject({ message: expect.stringContaining('top_p') });
   });
 
-  it('that knows no effort answers a request whose API has reasoning off by default', async () => {
-    const refusal = json({ error: { message: 'Unrecognized request argument supplied: reasoning_effort' } }, 400);
+  it.each([
+    ['Unrecognized request argument supplied: reasoning_effort', { text: 'Yes.' }],
+    ["'reasoning_effort' does not support 'none' with this model", { message: expect.stringContaining('effort') }],
+  ])('answers without an effort only if its model does not reason, or nobody has turned reasoning off: %s', async (message, outcome) => {
+    const refusal = json({ error: { message } }, 400);
     const { ask } = await serverOf({}, { [CHAT]: by((body) => ('reasoning_effort' in body ? refusal : saying({ content: 'Yes.' }))) });
     expect(await ask({ thinking: 'none', givenFields: [] })).toMatchObject({ text: 'Yes.' });
-    expect(await ask({ thinking: 'none', givenFields: ['thinking'] })).toMatchObject({ message: expect.stringContaining('effort') });
+    expect(await ask({ thinking: 'none', givenFields: ['thinking'] })).toMatchObject(outcome);
+  });
+
+  it('gets the token limit under the name that it takes', async () => {
+    const refusal = json(
+      { error: { message: "'max_tokens' is not supported with this model. Use 'max_completion_tokens' instead." } },
+      400,
+    );
+    const { ask, bodies } = await serverOf({}, { [CHAT]: by((body) => ('max_tokens' in body ? refusal : saying({ content: 'Yes.' }))) });
+    expect(await ask({})).toMatchObject({ text: 'Yes.' });
+    expect(bodies().at(-1)).toMatchObject({ max_completion_tokens: 100 });
+  });
+
+  it.each([
+    [4_000, [3_998]],
+    [undefined, [32_766, 16_383, 8_191, 4_095, 2_047]],
+  ])('with the context %s gets a limit that it accepts for a text completion without one', async (contextSize, limits) => {
+    const refusal = json({ error: { message: "This model's maximum context length is 4000 tokens" } }, 400);
+    const reply = by((body) => (Number(body['max_tokens']) > 3_999 ? refusal : saying({ content: 'Yes.' })));
+    const { ask, bodies } = await serverOf({ contextSize }, { '/v1/completions': reply });
+    const sampling = { ...SAMPLING, maxTokens: NO_TOKEN_LIMIT };
+    expect(await ask({ messages: undefined, prompt: 'Hi', sampling })).toMatchObject({ text: 'Yes.' });
+    expect(bodies('/v1/completions').map((body) => body['max_tokens'])).toEqual(limits);
   });
 
   it.each([
@@ -334,5 +360,27 @@ describe('a hosted API', () => {
   ])('does not make %j look like a whole answer', async (choice, end) => {
     const { ask } = await serverOf({}, { [CHAT]: events([{ choices: [choice] }, '[DONE]']) });
     expect(await ask({})).toMatchObject(end);
+  });
+});
+
+describe('tools beside a schema', () => {
+  const asked = { toolUse: toolUse('auto'), jsonSchema: SCORE };
+
+  it.each([
+    [[{ tool_calls: [{ index: 0, id: 'a', function: { name: 'f', arguments: '{}' } }] }], call('f'), 1],
+    [Array.from(call('f'), (content) => ({ content })), call('f'), 1],
+    [[{ content: 'It is one.' }], '{"v":1}', 2],
+  ])('give a call, or an answer that fits the schema (%#)', async (deltas, text, requests) => {
+    const reply = by((body) => ('response_format' in body ? saying({ content: '{"v":1}' }) : saying(...deltas)));
+    const { ask, bodies } = await serverOf({ kind: 'vllm', ...WITH_TOOLS }, { [CHAT]: reply });
+    expect(await ask(asked)).toMatchObject({ outcome: 'stop', text });
+    expect(bodies().map((body) => body['tool_choice'])).toEqual(['auto', 'none'].slice(0, requests));
+  });
+
+  it('reach Ollama without the schema if a call is forced', async () => {
+    const line = { message: { tool_calls: [{ function: { name: 'f', arguments: {} } }] }, done: true };
+    const { ask, bodies } = await serverOf({ kind: 'ollama' }, { '/api/chat': json(line) });
+    expect(await ask({ ...asked, toolUse: toolUse('required') })).toMatchObject({ text: call('f') });
+    expect(bodies('/api/chat')).toEqual([expect.not.objectContaining({ format: expect.anything() })]);
   });
 });

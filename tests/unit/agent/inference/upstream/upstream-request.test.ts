@@ -86,12 +86,6 @@ describe('the request to an upstream', () => {
     ]);
   });
 
-  it.each(['vllm', 'llama-server', 'ollama'] as const)('is refused if the schema would keep %s from calling a tool', (kind) => {
-    const asked = { ...CHAT, toolUse: tools('auto'), jsonSchema: '{}' };
-    expect(() => refuseUnsupported(asked, kind)).toThrow('optional tools beside a schema');
-    expect(() => refuseUnsupported({ ...asked, toolUse: tools('required') }, kind)).not.toThrow();
-  });
-
   it('is refused if vLLM would drop the window of a repetition penalty', () => {
     const asked = { ...CHAT, sampling: { ...SAMPLING, repetition: { penalty: 1.1, window: 8 } } };
     expect(() => refuseUnsupported({ ...asked, givenFields: ['repetitionWindow'] }, 'vllm')).toThrow('repeat_last_n');

@@ -166,7 +166,7 @@ describe('a custom tool', () => {
   }
 
   it('is a function of one string for the model, also in the history', () => {
-    const format = { type: 'grammar', grammar: { syntax: 'lark', definition: 'start: "a"' } };
+    const format = { type: 'grammar', grammar: { syntax: 'regex', definition: 'a+' } };
     const call = { id: 'c', type: 'custom', custom: { name: 'patch', input: INPUT } };
     const { request, customTools } = chat({
       messages: [user, { role: 'assistant', tool_calls: [call] }],
@@ -176,7 +176,7 @@ describe('a custom tool', () => {
     expect(customTools).toEqual(['patch']);
     expect(request.toolUse).toMatchObject({
       choice: { name: 'patch' },
-      tools: [{ description: expect.stringMatching(/^Edits\.\n\n.*lark.*\nstart: "a"$/) as unknown }],
+      tools: [{ description: expect.stringMatching(/^Edits\.\n\n.*regex.*\na\+$/) as unknown }],
     });
     expect(JSON.parse(request.messages?.[1]?.toolCalls?.[0]?.arguments ?? '')).toEqual({ input: INPUT });
   });

@@ -10,6 +10,7 @@ import type { GatewayArgs } from '#gateway/context.ts';
 import { AdmissionControl } from '#gateway/inference/admission.ts';
 import { serveCompletion } from '#gateway/inference/completion.ts';
 import { KeptStreams } from '#gateway/inference/kept-streams.ts';
+import { RefusedTurns } from '#gateway/inference/refused-turns.ts';
 import { realHost } from '#runtime/host.ts';
 import { waitUntil } from '#tests/support/wait-until.ts';
 
@@ -31,7 +32,7 @@ async function endpointWith(say: (sink: GenerationSink) => void, tokensPerMinute
   } as unknown as GatewayArgs;
   const admission = new AdmissionControl({ keyLimits: async () => limits, usageSums: async () => [] }, host.clock);
   const responses = new KeptResponses(host, 60_000);
-  const context = { args, admission, streams: new KeptStreams(host) };
+  const context = { args, admission, streams: new KeptStreams(host), refusedTurns: new RefusedTurns() };
   const by = { keyId: 'key', tenant: 't', name: 'k', role: 'submitter' } as const;
   const app = fastify();
   app.post('/', (request, reply) =>

@@ -2,7 +2,9 @@ import { z } from 'zod';
 
 import { MAX_TEMPLATE_ARGUMENTS, type Thinking } from '#contract/inference/generation.ts';
 import { EFFORT_LEVELS } from '#contract/inference/reasoning-effort.ts';
-import { optional, ReasoningBudget, Text } from '#gateway/inference/request/schema-parts.ts';
+
+import { refuse } from './bad-request.ts';
+import { optional, ReasoningBudget, Text } from './schema-parts.ts';
 
 /** The fields with which clients enable or disable reasoning and send earlier reasoning back. */
 
@@ -51,8 +53,8 @@ export function reasoningOf({ reasoning_content: content, reasoning, thinking }:
   return thoughts === '' ? {} : { thoughts };
 }
 
-/** @param refuse called with a field that contradicts an earlier one; it throws */
-export function thinkingOf(body: ThinkingBody, refuse: (param: string, why: string) => never): Thinking {
+/** @throws BadChatRequest for a field that contradicts an earlier one */
+export function thinkingOf(body: ThinkingBody): Thinking {
   const { reasoning_effort: effort, reasoning, enable_thinking: enabled, thinking: given, think, chat_template_kwargs: template } = body;
   if ((effort ?? reasoning ?? enabled ?? given ?? think ?? template) == null) return 'auto';
   const sources: [string, Thinking | null | undefined][] = [
@@ -78,7 +80,7 @@ export function thinkingOf(body: ThinkingBody, refuse: (param: string, why: stri
 }
 
 /** The variables that `thinkingOf` does not cover. */
-export function templateArgumentsOf(body: ThinkingBody, refuse: (param: string, why: string) => never): { templateArguments?: string } {
+export function templateArgumentsOf(body: ThinkingBody): { templateArguments?: string } {
   const { enable_thinking: _enabled, thinking: _thinking, reasoning_effort: _effort, ...others } = body.chat_template_kwargs ?? {};
   if (body.documents?.length) others['documents'] = body.documents.map((each) => (typeof each === 'string' ? { text: each } : each));
   if (Object.keys(others).length === 0) return {};
