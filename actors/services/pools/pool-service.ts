@@ -2,7 +2,6 @@ import { ASK, SLOW_ASK } from '#actors/ask-deadlines.ts';
 import type { DevicesRef } from '#actors/device/devices.protocol.ts';
 import type { DeletedPool, DeviceChange, PoolChange, PoolSummary } from '#contract/api/pools.ts';
 import { MAX_POOLS } from '#contract/pools/pool-names.ts';
-import { ALL_TENANTS } from '#contract/pools/pool-rules.ts';
 import type { Clock } from '#runtime/actor/host.ts';
 import { GridError } from '#runtime/errors.ts';
 import type { SettingsChange } from '#store/pools.ts';
@@ -39,7 +38,6 @@ export class PoolService {
   /** @throws GridError CONFLICT */
   async create(name: string, tenants: readonly string[], restore = false): Promise<PoolSummary> {
     const { store, clock } = this.#args;
-    await this.#requireTenants(name, tenants);
     if (!restore) await requireNoFormerMembers(store, name, clock.wall());
     if (!(await store.createPool(name, tenants, clock.wall()))) {
       throw new GridError('CONFLICT', `the pool ${name} exists`, {
@@ -53,22 +51,11 @@ export class PoolService {
 
   async change(name: string, { tenants, limits, ...settings }: PoolChange): Promise<PoolSummary> {
     const { store } = this.#args;
-    await this.#requireTenants(name, tenants);
     const hasNewLimits = limits !== undefined && (await store.changePoolLimits(name, limits));
     const hasNewTenants = tenants !== undefined && (await store.setPoolTenants(name, tenants));
     const hasNewSettings = Object.keys(settings).length > 0 && (await store.changePoolSettings(name, settings));
     if (hasNewLimits || hasNewTenants || hasNewSettings) await this.#apply();
     return this.#find(name);
-  }
-
-  /** Those that the pool already admits may stay. @throws GridError NOT_FOUND */
-  async #requireTenants(pool: string, tenants: readonly string[] = []): Promise<void> {
-    const { store } = this.#args;
-    const [known, { admitted }] = await Promise.all([store.tenantPolicies(), store.poolRules()]);
-    const missing = tenants.find((tenant) => tenant !== ALL_TENANTS && !known.has(tenant) && !admitted.get(pool)?.includes(tenant));
-    if (missing === undefined) return;
-    const fix = `\`corpgrid tenants\` lists them, and \`corpgrid tenants set ${missing} --create\` creates it`;
-    throw new GridError('NOT_FOUND', `there is no tenant ${missing}`, { path: 'tenants', fix });
   }
 
   async delete(name: string): Promise<DeletedPool> {
