@@ -8,7 +8,7 @@ import { FileSetError, outputsProblem, readFileSet } from '#runtime/files/file-s
 import { sha256Hex } from '#runtime/identity/digest.ts';
 import type { ByteRange } from '#runtime/objects/objects.ts';
 
-import { recordsOf, type ReportLoss, type ResultRecord, UnreadResult } from './result-records.ts';
+import { DAMAGE_FIELD, recordsOf, type Reading, type ResultRecord, UnreadResult } from './result-records.ts';
 
 /** Parsing more would hold up the coordinator's other work. */
 const MAX_RESULT_BYTES = MIB;
@@ -43,13 +43,13 @@ export function readerOf({ outputBase64 }: { readonly outputBase64?: string | un
 }
 
 /** The records of a shard's standard output, or of the data files among its declared outputs. @throws UnreadResult */
-export async function readResult(shard: ShardReport, open: OpenStored, report: ReportLoss): Promise<ResultRecord[]> {
+export async function readResult(shard: ShardReport, open: OpenStored, reading: Reading): Promise<ResultRecord[]> {
   const { output, outputPatterns } = shard;
   if (output === null) return [];
   const read = readerOf(shard, output, open);
-  if (outputPatterns !== undefined) return readDeclared(read, output, report);
+  if (outputPatterns !== undefined) return readDeclared(read, output, reading);
   if (output.size > MAX_RESULT_BYTES) throw tooLarge('the result has');
-  return recordsOf(await verified(read(), output), '', report);
+  return recordsOf(await verified(read(), output), '', reading);
 }
 
 /** The files of a set with their positions in it, so that large ones can be skipped. */
@@ -66,7 +66,7 @@ export async function listFiles(read: Read, { size }: ObjectRef): Promise<(FileE
   }
 }
 
-async function readDeclared(read: Read, output: ObjectRef, report: ReportLoss): Promise<ResultRecord[]> {
+async function readDeclared(read: Read, output: ObjectRef, reading: Reading): Promise<ResultRecord[]> {
   const files = await listFiles(read, output);
   const contentsOf = (file: (typeof files)[number]): Promise<Buffer> =>
     verified(read({ first: file.first, last: file.first + file.size - 1 }), file);
@@ -78,12 +78,12 @@ async function readDeclared(read: Read, output: ObjectRef, report: ReportLoss): 
     // A picture is a complete result without any field.
     if (bytes.includes(0)) return [];
     if (isLarge) throw tooLarge(`${only.path} has`);
-    return recordsOf(bytes, only.path, report);
+    return recordsOf(bytes, only.path, reading);
   }
   if (data.length > MAX_DATA_FILES) throw new UnreadResult(`a table reads at most ${MAX_DATA_FILES} JSON and CSV files of a shard`);
   if (data.reduce((sum, { size }) => sum + size, 0) > MAX_RESULT_BYTES) throw tooLarge('its JSON and CSV files have');
   const parts: Part[] = [];
-  for (const file of data) parts.push({ path: file.path, records: recordsOf(await contentsOf(file), file.path, report) });
+  for (const file of data) parts.push({ path: file.path, records: recordsOf(await contentsOf(file), file.path, reading) });
   return joined(parts);
 }
 
@@ -102,8 +102,9 @@ function joined(parts: readonly Part[]): ResultRecord[] {
     for (const [name, value] of record) to.set((to.get(name) ?? value) === value ? name : `${path.replace(DATA_FILE, '')}.${name}`, value);
     return to;
   };
-  for (const part of parts) if (part.records.length === 1) for (const record of part.records) add(shared, part, record);
-  const lists = parts.filter(({ records }) => records.length > 1);
+  const isSingle = ({ records }: Part): boolean => records.length === 1 && records[0]?.has(DAMAGE_FIELD) === false;
+  for (const part of parts.filter(isSingle)) for (const record of part.records) add(shared, part, record);
+  const lists = parts.filter((part) => !isSingle(part));
   const count = lists.reduce((sum, { records }) => sum + records.length, 0);
   if (count * shared.size > MAX_RESULT_BYTES) throw new UnreadResult('the files of this shard give too many cells');
   return count === 0 ? [shared] : lists.flatMap((part) => part.records.map((record) => add(new Map(shared), part, record)));

@@ -2,16 +2,18 @@ import { isUtf8 } from 'node:buffer';
 
 import { parse } from 'csv-parse/sync';
 
-import { isNumber } from '#contract/csv.ts';
+import { isNumber, isQuantity } from '#contract/csv.ts';
 import { isRecord } from '#contract/json-value.ts';
 import { parseSpelled, spelledText } from '#contract/spelled-json.ts';
+
+import { labelledNumbers, textRecords, VALUE_FIELD } from './text-records.ts';
 
 /** Reads the text of a result as records. Values keep the text that the program wrote, so no number is rounded. */
 
 export type ResultRecord = ReadonlyMap<string, string>;
 
-/** The field of a result that is one value. */
-const VALUE_FIELD = 'result';
+/** The only field of a record that stands for a damaged one. It has the reason. */
+export const DAMAGE_FIELD = '\0';
 
 /** A spreadsheet's cell holds no more. */
 const MAX_VALUE_LENGTH = 32_767;
@@ -21,8 +23,14 @@ const MAX_NAME_LENGTH = 500;
 /** A result with more lines of invalid JSON is not read as JSON, because each failed parse is slow. */
 const MAX_DAMAGED_LINES = 10_000;
 
-/** Takes a description of what the records lack. */
-export type ReportLoss = (loss: string) => void;
+export interface Reading {
+  /** Takes a description of what the records lack. */
+  readonly onLoss: (loss: string) => void;
+  /** Whether a text with this header may be read as a table, although no file name says that it is one. */
+  readonly acceptsHeader: (names: readonly string[]) => boolean;
+}
+
+const damaged = (reason: string): ResultRecord => new Map([[DAMAGE_FIELD, reason]]);
 
 /** The result has no place in a table. The message says why. */
 export class UnreadResult extends Error {}
@@ -75,8 +83,14 @@ function isData(line: string, isAfterRecords: boolean): boolean {
   );
 }
 
-/** Objects and arrays of objects that fill whole lines. `isNamed`: the file has a JSON extension, so every other line is reported. */
-function jsonRecords(text: string, isNamed: boolean, report: ReportLoss): ResultRecord[] | null {
+/** Whether a JSON object starts the line, or directly follows other output such as a progress bar. A message may quote one. */
+function startsRecord(line: string, next = ''): boolean {
+  const start = line.trim() === '{' ? `{${next.trim()}` : line.trim();
+  return /^\{\s*"|[^\s=:([]\{"[^"]*":/.test(start.slice(0, MAX_NAME_LENGTH));
+}
+
+/** Objects and arrays of objects that fill whole lines. `isNamed`: the file has a JSON extension, so every other line is damaged. */
+function jsonRecords(text: string, isNamed: boolean, report: Reading['onLoss']): ResultRecord[] | null {
   const whole = parseJson(text);
   if (whole !== undefined) return objectsOf(whole)?.map((object) => flatten(object)) ?? null;
   const lines = text.trimEnd().split('\n');
@@ -84,34 +98,51 @@ function jsonRecords(text: string, isNamed: boolean, report: ReportLoss): Result
   const records: ResultRecord[] = [];
   const others: { readonly number: number; readonly line: string }[] = [];
   let lastRecord = 0;
-  for (let n = 0, tried = -1, damaged = 0; n < lines.length; n++) {
+  for (let n = 0, tried = -1, failures = 0, damagedUntil = -1; n < lines.length; n++) {
     const line = lines[n] ?? '';
     const isStart = /^\s*(\{|\[\s*([{\]]|$))/.test(line);
     // Inside a damaged value only single lines are tried, so that no text is parsed more than twice.
     const end = isStart && n > tried ? (tried = ends.get(n) ?? n) : n;
     const objects = isStart ? objectsOf(parseJson(lines.slice(n, end + 1).join('\n'))) : null;
     if (objects !== null) lastRecord = n = end;
-    else if (isStart && ++damaged > MAX_DAMAGED_LINES) return null;
-    else if (line.trim() !== '') others.push({ number: n + 1, line });
+    else if (isStart && ++failures > MAX_DAMAGED_LINES) return null;
+    else if (n <= damagedUntil) continue;
+    else if (isNamed ? line.trim() !== '' : startsRecord(line, lines[n + 1])) {
+      records.push(damaged(`line ${n + 1} is not a JSON record`));
+      damagedUntil = isStart ? (ends.get(n) ?? n) : n;
+    } else if (line.trim() !== '') others.push({ number: n + 1, line });
     for (const object of objects ?? []) records.push(flatten(object));
   }
   const endsInText = others.at(-1)?.number === lines.length;
-  if (endsInText && records.every(({ size }) => size === 0)) return null;
+  const isDamaged = (record: ResultRecord): boolean => record.has(DAMAGE_FIELD);
+  if (endsInText && !isNamed && records.every((record) => record.size === 0 || (isDamaged(record) && !/^\s*[{[]/.test(text)))) return null;
+  const numbers = others.flatMap(({ line, number }) => (number > lastRecord ? (labelledNumbers(line) ?? []) : []));
+  // The numbers that follow a single record, such as its settings, belong to it.
+  const joined = new Map([...(records[0] ?? []), ...numbers]);
+  const isJoined = records.length === 1 && joined.size === (records[0]?.size ?? 0) + numbers.length;
   const isMostlyText = endsInText && 2 * others.reduce((sum, { line }) => sum + line.length, 0) > text.length;
-  const [first, ...more] = others.filter(({ line, number }) => isNamed || isMostlyText || isData(line, number > lastRecord));
+  const [first, ...more] = others
+    .filter(({ line, number }) => !(isJoined && number > lastRecord && labelledNumbers(line) !== null))
+    .filter(({ line, number }) => isMostlyText || isData(line, number > lastRecord));
   if (first !== undefined)
     report(
       `line ${first.number}${more.length === 0 ? ' is not a JSON record, and is' : ` and ${more.length} more are not JSON records, and are`} left out`,
     );
-  return records;
+  return isJoined ? [joined] : records;
 }
 
 /** Commas come last, as they also occur in numbers and text. */
 const DELIMITERS = ['\t', ';', ','];
 
-function rowsOf(text: string, delimiter: string): string[][] {
+function rowsOf(text: string, delimiter: string, mayBeRagged: boolean): string[][] {
   try {
-    const rows = parse(text, { delimiter, skip_empty_lines: true, relax_quotes: true, record_delimiter: '\n' });
+    const rows = parse(text, {
+      delimiter,
+      skip_empty_lines: true,
+      relax_quotes: true,
+      relax_column_count: mayBeRagged,
+      record_delimiter: '\n',
+    });
     return rows.map((row) => row.map((cell) => cell.trim()));
   } catch {
     return [];
@@ -120,7 +151,7 @@ function rowsOf(text: string, delimiter: string): string[][] {
 
 /** Numbers name columns only if they form a series, such as years, and their row differs in kind from the others. A doubtful row is data. */
 function isHeader(first: readonly string[], others: readonly (readonly string[])[]): boolean {
-  const numbers = first.filter(isNumber);
+  const numbers = first.filter(isQuantity);
   if (numbers.length === 0) return true;
   if (others.length === 0 || numbers.length === first.length) return false;
   const isWholeColumn = (n: number, test: (cell: string) => boolean): boolean => others.every((row) => test(row[n] ?? ''));
@@ -134,44 +165,63 @@ function isHeader(first: readonly string[], others: readonly (readonly string[])
   return isSeries && /^(?!(n\/?a|nan|inf|null|none)$)\p{L}/iu.test(first[0] ?? '') && isWholeColumn(0, isNumber);
 }
 
-/** `isNamed`: the file's name says that it is a table. Other text must look like one: several lines with equal columns, or of numbers. */
-function csvRecords(text: string, isNamed: boolean): ResultRecord[] | null {
+/** Whether rows that no file name declares as a table look like one, as opposed to messages. */
+function looksLikeTable(first: readonly string[], others: readonly (readonly string[])[]): boolean {
+  if (first.length === 1) return /^[a-z_][a-z\d_]*(?<!ing|ed)$/.test(first[0] ?? '') && others.every(([cell = '']) => isNumber(cell));
+  if (first.some((cell) => /=|: |:[\d.]+$/.test(cell))) return false;
+  const whole = others.filter(({ length }) => length === first.length);
+  return whole.length === others.length || (2 * whole.length >= others.length && whole.every((row) => row.some(isQuantity)));
+}
+
+/** `acceptsHeader` is null if the file's name says that it is a table. */
+function csvRecords(text: string, acceptsHeader: Reading['acceptsHeader'] | null): ResultRecord[] | null {
+  const isNamed = acceptsHeader === null;
   if (!isNamed && !text.includes('\n')) return null;
   let rows: string[][] = [];
-  for (const delimiter of DELIMITERS) {
-    const read = text.includes(delimiter) || delimiter === ',' ? rowsOf(text, delimiter) : [];
-    if (read.length > 0 && (rows[0]?.length ?? 0) < 2) rows = read;
+  for (const mayBeRagged of isNamed ? [false] : [false, true]) {
+    for (const delimiter of DELIMITERS) {
+      if ((rows[0]?.length ?? 0) > 1 || (delimiter !== ',' && !text.includes(delimiter))) continue;
+      const read = rowsOf(text, delimiter, mayBeRagged);
+      if ((read[0]?.length ?? 0) > Number(mayBeRagged)) rows = read;
+    }
   }
   const [first, ...others] = rows;
-  if (first === undefined || (!isNamed && first.length === 1 && !others.every(([cell = '']) => isNumber(cell)))) return null;
+  if (first === undefined || (!isNamed && !looksLikeTable(first, others))) return null;
   if (first.length > MAX_FIELDS) throw new UnreadResult(`a table has at most ${MAX_FIELDS} fields of results`);
   const hasHeader = isHeader(first, others);
+  if (hasHeader && acceptsHeader?.(first) === false) return null;
   const names = new Set<string>();
   for (const [n, cell] of first.entries()) {
     let name = hasHeader && cell !== '' ? cell : first.length === 1 ? VALUE_FIELD : `${VALUE_FIELD}_${n + 1}`;
     while (names.has(name)) name += `_${n + 1}`;
     names.add(name);
   }
-  return (hasHeader ? others : rows).map((row) => new Map(Array.from(names, (name, n) => [name, row[n] ?? ''])));
+  return (hasHeader ? others : rows).flatMap((row, at) => {
+    if (row.length === names.size) return new Map(Array.from(names, (name, n) => [name, row[n] ?? '']));
+    const isMessage = !row.some(isQuantity);
+    return isMessage ? [] : damaged(`row ${at + 1} has ${row.length} of ${names.size} columns`);
+  });
 }
 
 /** `name` is the path of a declared output, and empty for a standard output. @throws UnreadResult */
-export function recordsOf(bytes: Uint8Array, name: string, report: ReportLoss): ResultRecord[] {
+export function recordsOf(bytes: Uint8Array, name: string, { onLoss, acceptsHeader }: Reading): ResultRecord[] {
   const what = name === '' ? 'the result' : name;
   if (bytes.includes(0)) throw new UnreadResult(`${what} is not UTF-8 text`);
   // Not `trim`: a tab at either end may belong to an empty cell.
   const lines = new TextDecoder().decode(bytes).replaceAll('\r\n', '\n');
   const text = lines.trim();
   if (text === '') return [];
-  const reportHere: ReportLoss = (loss) => report(`${what}: ${loss}`);
+  const reportHere = (loss: string): void => onLoss(`${what}: ${loss}`);
   if (!isUtf8(bytes)) reportHere('bytes that are not UTF-8 were replaced');
   const isTable = /\.[ct]sv$/i.test(name);
   const isJson = /^[{[]/.test(text) && /[}\]]$/.test(text) && !isTable;
   const records =
     (isTable ? null : jsonRecords(lines, /\.(nd)?jsonl?$/i.test(name), reportHere)) ??
-    (isJson ? null : csvRecords(text.includes('\n') ? lines : text, isTable));
-  if (records !== null) return records;
+    (isJson ? null : csvRecords(text.includes('\n') ? lines : text, isTable ? null : acceptsHeader));
+  if (records !== null)
+    return records.map((record) => (record.has(DAMAGE_FIELD) ? damaged(`${what}: ${record.get(DAMAGE_FIELD)}`) : record));
   if (isTable) throw new UnreadResult(`the rows of ${what} do not have the same columns`);
-  if (text.length > MAX_VALUE_LENGTH) throw new UnreadResult(`${what} is neither JSON nor CSV, and too long for one cell`);
-  return [new Map([[VALUE_FIELD, text]])];
+  const read = textRecords(text, MAX_VALUE_LENGTH);
+  if (read === null) throw new UnreadResult(`${what} is neither JSON nor CSV, and too long for one cell`);
+  return read;
 }

@@ -11,7 +11,7 @@ import { Spool } from '#runtime/files/spool.ts';
 import { mapBounded } from '#runtime/map-bounded.ts';
 
 import { type OpenStored, readResult } from './read-result.ts';
-import { MAX_FIELDS, type ResultRecord, UnreadResult } from './result-records.ts';
+import { DAMAGE_FIELD, MAX_FIELDS, type ResultRecord, UnreadResult } from './result-records.ts';
 
 const PARALLEL_READS = 8;
 /** Each row repeats the shard's parameters and the names of its fields, so a small result can make many large rows. */
@@ -65,6 +65,8 @@ export class TableBuilder {
   rows = 0;
   /** The number of shards whose results are missing from the table, wholly or in part. */
   unread = 0;
+  /** The number of rows that stand for a damaged record. */
+  damaged = 0;
   /** False once a row was left out for the limit. */
   complete = true;
   readonly #options: TableOptions;
@@ -74,12 +76,44 @@ export class TableBuilder {
   readonly #fields = new Map<string, boolean>();
   #isAscii = true;
 
-  constructor(options: TableOptions) {
+  /** The widest header of a text that was read as a table. Null if the shards do not agree on one. */
+  #header: ReadonlySet<string> | null;
+
+  private constructor(options: TableOptions, readsHeaders: boolean) {
     this.#options = options;
+    this.#header = readsHeaders ? new Set() : null;
   }
 
-  /** Adds the next shards. @throws GridError TOO_LARGE */
-  async add(reports: readonly ShardReport[]): Promise<void> {
+  /** Reads all shards, and does so again if texts that looked like tables have different headers. @throws GridError TOO_LARGE */
+  static async of(
+    pages: () => AsyncIterable<readonly ShardReport[]> | Iterable<readonly ShardReport[]>,
+    options: TableOptions,
+    readsHeaders = true,
+  ): Promise<TableBuilder> {
+    const table = new TableBuilder(options, readsHeaders);
+    const isMistaken = (): boolean => readsHeaders && table.#header === null;
+    try {
+      for await (const reports of pages()) {
+        await table.#add(reports);
+        if (!table.complete || isMistaken()) break;
+      }
+    } catch (error) {
+      table.close();
+      throw error;
+    }
+    if (!isMistaken()) return table;
+    table.close();
+    return TableBuilder.of(pages, options, false);
+  }
+
+  /** Headers agree if one has all names of the other. */
+  readonly #acceptsHeader = (names: readonly string[]): boolean => {
+    const header = new Set(names);
+    if (this.#header?.isSupersetOf(header) === false) this.#header = header.isSupersetOf(this.#header) ? header : null;
+    return this.#header !== null;
+  };
+
+  async #add(reports: readonly ShardReport[]): Promise<void> {
     const read = async (report: ShardReport): Promise<ShardResult> => {
       const losses: string[] = [];
       if (report.outputPatterns !== undefined && report.output !== null && isEmptyFileSet(report.output)) {
@@ -87,7 +121,14 @@ export class TableBuilder {
         return { report: { ...report, reason }, records: [], losses };
       }
       try {
-        return { report, records: await readResult(report, this.#options.open, (loss) => losses.push(loss)), losses };
+        return {
+          report,
+          records: await readResult(report, this.#options.open, {
+            onLoss: (loss) => losses.push(loss),
+            acceptsHeader: this.#acceptsHeader,
+          }),
+          losses,
+        };
       } catch (error) {
         if (!(error instanceof UnreadResult)) throw error;
         return { report, records: [], losses: [error.message] };
@@ -108,10 +149,14 @@ export class TableBuilder {
     const time = seconds === null ? null : String(Number(seconds.toFixed(3)));
     const outcome = [String(shard), stateOf(report, this.#options.hasEnded), exitCode === null ? null : String(exitCode), time];
     for (const name of parameters.keys()) this.#parameters.add(name);
+    const damagedBefore = this.damaged;
     for (const record of records.length === 0 ? [new Map<string, string>()] : records) {
       if (this.rows === this.#options.limit) return void (this.complete = false);
-      for (const [name, value] of record) this.#fields.set(name, this.#fields.get(name) !== false && parameters.get(name) === value);
-      const line = `${JSON.stringify([outcome, [...parameters], [...record], error] satisfies Row)}\n`;
+      const damage = record.get(DAMAGE_FIELD);
+      const fields = [...record].filter(([name]) => name !== DAMAGE_FIELD);
+      if (damage !== undefined) this.damaged += 1;
+      for (const [name, value] of fields) this.#fields.set(name, this.#fields.get(name) !== false && parameters.get(name) === value);
+      const line = `${JSON.stringify([outcome, [...parameters], fields, [damage, error].filter(Boolean).join('; ') || null] satisfies Row)}\n`;
       const bytes = Buffer.from(line);
       this.#isAscii &&= bytes.length === line.length;
       this.#spool.write(bytes);
@@ -121,7 +166,7 @@ export class TableBuilder {
       if (this.#spool.size <= MAX_TABLE_BYTES) continue;
       throw new GridError('TOO_LARGE', `a table is limited to ${sizeText(MAX_TABLE_BYTES)}`, { fix: 'download the results with --out' });
     }
-    if (losses.length > 0) this.unread += 1;
+    if (losses.length > 0 || this.damaged > damagedBefore) this.unread += 1;
   }
 
   #sizeProblem(records: readonly ResultRecord[], parameters: ResultRecord): string | null {

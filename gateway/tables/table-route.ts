@@ -2,7 +2,7 @@ import { Readable } from 'node:stream';
 
 import { TABLE_HEADERS } from '#contract/api/result-table.ts';
 import { stderrClause } from '#actors/job/advice/empty-outputs.ts';
-import { MAX_SHARD_REPORTS } from '#contract/api/shard-reports.ts';
+import { MAX_SHARD_REPORTS, type ShardReport } from '#contract/api/shard-reports.ts';
 import { fileNameOf } from '#contract/jobs/results-layout.ts';
 import { GridError } from '#runtime/errors.ts';
 
@@ -17,7 +17,7 @@ export const MAX_TABLES_PER_TENANT = 8;
 /** The parameters, outcomes and results of a job's shards as one table, and the list of their output files. */
 export function tableRoute(serve: Serve, { jobs, services }: GatewayArgs): void {
   const open: OpenStored = async ({ sha256 }, range) => (await services.objects.open(sha256, range))?.stream ?? null;
-  /** The tables that are being built or sent, each with its job's tenant. */
+  /** The replies whose tables are being built or sent, each with its job's tenant. */
   const running = new Map<object, string>();
 
   serve('GET /api/jobs/:id/output-files', async ({ params, query: { from, limit, stdout }, scope }) => {
@@ -38,20 +38,19 @@ export function tableRoute(serve: Serve, { jobs, services }: GatewayArgs): void 
       throw new GridError('BUSY', `a coordinator builds at most ${MAX_TABLES_PER_TENANT} tables per tenant at a time`, {
         fix: 'try again',
       });
-    const table = new TableBuilder({
+    running.set(reply, tenant);
+    const closed = new Promise<void>((resolve) => whenClosed(reply.raw, resolve)).then(() => running.delete(reply));
+    async function* pages(): AsyncGenerator<readonly ShardReport[]> {
+      for (let from = 0; from < shards && running.has(reply); from += MAX_SHARD_REPORTS)
+        yield await jobs.shardReports(id, { from, to: from + MAX_SHARD_REPORTS }, scope, false);
+    }
+    const table = await TableBuilder.of(pages, {
       open,
       hasEnded: finishedAt !== null,
       limit,
       stderrOf: async (shard) => (session?.isPrivate ? '' : stderrClause(services.store, id, shard)),
     });
-    running.set(table, tenant);
-    const closed = new Promise<void>((resolve) => whenClosed(reply.raw, resolve)).then(() => running.delete(table));
-    try {
-      for (let from = 0; from < shards && table.complete && running.has(table); from += MAX_SHARD_REPORTS)
-        await table.add(await jobs.shardReports(id, { from, to: from + MAX_SHARD_REPORTS }, scope, false));
-    } finally {
-      void closed.then(() => table.close());
-    }
+    void closed.then(() => table.close());
     void reply.header('cache-control', 'no-store');
     if (format === 'json') return reply.type('application/json; charset=utf-8').send(Readable.from(table.json()));
     return reply
@@ -59,6 +58,7 @@ export function tableRoute(serve: Serve, { jobs, services }: GatewayArgs): void 
       .header('content-disposition', `attachment; filename*=UTF-8''${encodeURIComponent(fileNameOf(name))}.csv`)
       .header(TABLE_HEADERS.rows, table.rows)
       .header(TABLE_HEADERS.unread, table.unread)
+      .header(TABLE_HEADERS.damaged, table.damaged)
       .send(Readable.from(table.csv(job?.spec.shards)));
   });
 }

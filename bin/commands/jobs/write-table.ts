@@ -4,6 +4,7 @@ import path from 'node:path';
 
 import { safeForTerminal, writeTo } from '#bin/terminal/log-printer.ts';
 import { movedLines } from '#bin/terminal/job-summary.ts';
+import { EXIT } from '#bin/terminal/print.ts';
 import { TABLE_HEADERS } from '#contract/api/result-table.ts';
 import type { ShardReport } from '#contract/api/shard-reports.ts';
 import type { JobSpec } from '#contract/jobs/job-spec.ts';
@@ -26,6 +27,8 @@ export interface WrittenTable extends MovedAside {
   readonly rows: number;
   /** Shards whose result is not in the table, or only in part. */
   readonly unread: number;
+  /** Rows that stand for a damaged record. */
+  readonly damaged: number;
 }
 
 const recordOf = (file: string): string => sha256Hex(Buffer.from(`table in ${realpathSync(file)}`));
@@ -123,6 +126,7 @@ export function writeTable(client: GridClient, job: string, file: string, signal
       ...(await saveTable(file, bytesOf(response, signal), signal)),
       rows: count(TABLE_HEADERS.rows),
       unread: count(TABLE_HEADERS.unread),
+      damaged: count(TABLE_HEADERS.damaged),
     };
   }
   // `hasAnswered` permits retries. A table on stdout gets none, because its first rows may have been printed.
@@ -138,7 +142,7 @@ export async function writeLocalTable(
   signal: AbortSignal,
 ): Promise<WrittenTable> {
   const { TableBuilder } = await import('#gateway/tables/table-builder.ts');
-  const table = new TableBuilder({
+  const table = await TableBuilder.of(() => [[report]], {
     hasEnded: true,
     open: async (_ref, range) => createReadStream(output, { start: range?.first, end: range?.last }),
   });
@@ -146,19 +150,22 @@ export async function writeLocalTable(
     for await (const text of table.csv(shards)) yield Buffer.from(text);
   }
   try {
-    await table.add([report]);
-    return { ...(await saveTable(file, bytes(), signal)), rows: table.rows, unread: table.unread };
+    return { ...(await saveTable(file, bytes(), signal)), rows: table.rows, unread: table.unread, damaged: table.damaged };
   } finally {
     table.close();
   }
 }
 
-export function tableLines({ file, rows, unread, ...moved }: WrittenTable): string[] {
+/** The report of a table. A damaged record also fails the command. */
+export function tableLines({ file, rows, unread, damaged, ...moved }: WrittenTable): string[] {
+  if (damaged > 0) process.exitCode = EXIT.failed;
   return [
     ...(file === TO_STDOUT ? [] : [`a table of ${counted(rows, 'row')} in ${file}`]),
     ...movedLines(moved),
     ...(unread === 0
       ? []
-      : [`  warning: the table lacks all or part of the result of ${counted(unread, 'shard')}; its column "error" says why`]),
+      : [
+          `  ${damaged > 0 ? 'error' : 'warning'}: the table lacks all or part of the result of ${counted(unread, 'shard')}; its column "error" says why`,
+        ]),
   ];
 }

@@ -11,6 +11,8 @@ import { TableBuilder } from '#gateway/tables/table-builder.ts';
 import { sha256Hex } from '#runtime/identity/digest.ts';
 import { type Files, fileSetOf } from '#tests/support/file-sets.ts';
 
+const STRICT = { onLoss: expect.unreachable, acceptsHeader: () => true };
+
 describe('the records of a result', () => {
   it.each<[string, object[], string?]>([
     ['', []],
@@ -49,34 +51,43 @@ describe('the records of a result', () => {
     [',0,1\n0,7,8\n', [{ result_1: '0', 0: '7', 1: '8' }]],
     ['step,5,10\n1,7,8\n', [{ step: '1', 5: '7', 10: '8' }]],
     ['loss\n0.3\n', [{ loss: '0.3' }]],
+    ['Running with n = 1\n42\n', [{ result: '42' }]],
+    ['Starting\n0,5\n', [{ result: '0,5' }]],
+    ['starting\n1\n2\n', [{ result: '1' }, { result: '2' }]],
+    ['accuracy: 0.1\n', [{ accuracy: '0.1' }]],
+    ['test loss: 0,3, top-1: 91 %\nlr=1e-3 epochs=2\n', [{ 'test loss': '0,3', 'top-1': '91 %', lr: '1e-3', epochs: '2' }]],
+    ['a: 1, b: 2\nc: 3, d: 4\n', [{ a: '1', b: '2', c: '3', d: '4' }]],
+    ['loss: 2\nloss: 1', [{ loss: '1', result: 'loss: 2\nloss: 1' }]],
+    ['Dear Ann\npage: 3', [{ page: '3', result: 'Dear Ann\npage: 3' }]],
+    ['{"lr":0.1}\naccuracy: 0.93', [{ lr: '0.1', accuracy: '0.93' }]],
+    ['step,loss\n1,2\ndone\n', [{ step: '1', loss: '2' }]],
     ['1,2\n', [{ result_1: '1', result_2: '2' }], 'row.csv'],
     ['a,b\n', [], 'empty.csv'],
   ])('reads %j', (text, records, name = '') => {
-    expect(recordsOf(Buffer.from(text), name, expect.unreachable).map((record) => Object.fromEntries(record))).toEqual(records);
+    expect(recordsOf(Buffer.from(text), name, STRICT).map((record) => Object.fromEntries(record))).toEqual(records);
   });
 
-  it.each(['{"lr":0.1,"epochs":10,"model":"resnet"}\naccuracy: 0.93', '{"n":1}\n[1,2]\n{"n":2}'])(
+  it.each(['{"lr":0.1,"epochs":10,"model":"resnet"}\nthe accuracy is 0.93', '{"n":1}\n[1,2]\n{"n":2}'])(
     'says what it leaves out of %j',
     (text) => {
       const losses: string[] = [];
-      recordsOf(Buffer.from(text), '', (loss) => losses.push(loss));
+      recordsOf(Buffer.from(text), '', { ...STRICT, onLoss: (loss) => losses.push(loss) });
       expect(losses).toEqual([expect.stringContaining('line 2 is not a JSON record')]);
     },
   );
 
   it('does not take two round values for the years of a header', () => {
-    expect(recordsOf(Buffer.from('north,2000,2010\nsouth,1500,1700'), '', expect.unreachable)).toHaveLength(2);
+    expect(recordsOf(Buffer.from('north,2000,2010\nsouth,1500,1700'), '', STRICT)).toHaveLength(2);
   });
 
   it.each([
     ['not UTF-8 text', '\x89PNG\0', ''],
     ['too long for one cell', `${'['.repeat(200_000)}${']'.repeat(200_000)}x`, ''],
-    ['too long for one cell', `${'{"a":'.repeat(50_000)}1${'}'.repeat(50_000)}`, ''],
     ['more than 500 characters', `{"${'k'.repeat(501)}": {}}`, ''],
     ['two fields of a record have the name a.b', '{"a.b": 1, "a": {"b": 2}}', ''],
     ['do not have the same columns', 'a,b\n1\n', 'ragged.csv'],
   ])('refuses what is %s', (message, text, name) => {
-    expect(() => recordsOf(Buffer.from(text), name, expect.unreachable)).toThrow(message);
+    expect(() => recordsOf(Buffer.from(text), name, STRICT)).toThrow(message);
   });
 });
 
@@ -98,12 +109,11 @@ async function tableOf(shards: Shard[], limit?: number, source?: JobSpec['shards
       ...(typeof result === 'object' && { outputPatterns: ['**'] }),
     };
   });
-  const table = new TableBuilder({
+  const table = await TableBuilder.of(() => [reports as ShardReport[]], {
     hasEnded: true,
     limit,
     open: async ({ sha256, size }, { first, last = size } = { first: 0 }) => Readable.from([stored.get(sha256)?.subarray(first, last + 1)]),
   });
-  await table.add(reports as ShardReport[]);
   const [csv = '', json = ''] = await Promise.all(
     [table.csv(source), table.json()].map(async (texts) => (await Array.fromAsync(texts)).join('')),
   );
@@ -140,11 +150,8 @@ describe('the table of a job', () => {
   );
 
   it.each<[string | Files, string]>([
-    ['{"n":1}\n{"n":\n{"n":3}', 'the result: line 2 is not a JSON record, and is left out'],
-    ['{"n":1}\n50%{"n":2}\n{"n":3}\n{"n', 'the result: line 2 and 1 more are not JSON records, and are left out'],
     ['a,7\n{"n":1}\n{"n":3}', 'the result: line 1 is not a JSON record, and is left out'],
     ['{"n":1}\n{"n":3}\nThese are two examples of the format.', 'the result: line 3 is not a JSON record, and is left out'],
-    [{ 'a.jsonl': '\n{"n":1}\noops\n{"n":3}' }, 'a.jsonl: line 3 is not a JSON record, and is left out'],
   ])('keeps the records of %j, and says what it left out', async (result, error) => {
     const { records, json } = await tableOf([[{}, result]]);
     expect(records).toMatchObject([
@@ -152,6 +159,26 @@ describe('the table of a job', () => {
       { n: '3', error: '' },
     ]);
     expect(json.unread).toBe(1);
+  });
+
+  it.each<[string | Files, string[]]>([
+    ['{"n":1}\n{"n":\n{"n":3}', ['1', 'the result: line 2 is not a JSON record', '3']],
+    ['{"n":1}\n50%{"n":2}\n{"n', ['1', 'the result: line 2 is not a JSON record', 'the result: line 3 is not a JSON record']],
+    ['{"n":', ['the result: line 1 is not a JSON record']],
+    [{ 'deep.txt': `${'{"a":'.repeat(50_000)}1${'}'.repeat(50_000)}` }, ['deep.txt: line 1 is not a JSON record']],
+    ['n,loss\n1,2\n3', ['1', 'the result: row 2 has 1 of 2 columns']],
+    [{ 'a.jsonl': '\n{"n":1}\noops\n{"n":3}' }, ['1', 'a.jsonl: line 3 is not a JSON record', '3']],
+  ])('has a row with an error for each damaged record (%#)', async (result, cells) => {
+    const { records, json } = await tableOf([[{}, result]]);
+    expect([(records as Record<string, string>[]).map(({ n, error }) => error || n), json.unread]).toEqual([cells, 1]);
+  });
+
+  it('reads text as a table only if the shards agree on its header', async () => {
+    const namesOf = async (...texts: string[]) =>
+      (await tableOf(texts.map((text) => [{}, text]))).json.columns.flatMap(({ kind, name }) => (kind === 'result' ? name : []));
+    expect(await namesOf('a,b\n1,2', 'a,b,c\n1,2,3', 'nothing found')).toEqual(['a', 'b', 'c', 'result']);
+    expect(await namesOf('run_1\n5', 'run_2\n6')).toEqual(['result']);
+    expect(await namesOf(...Array.from({ length: 20 }, () => 'Hello, Ann\nbye, now'), 'Hello, Bob\nbye, now')).toEqual(['result']);
   });
 
   const fields = (length: number): string => JSON.stringify(Object.fromEntries(Array.from({ length }, (_, n) => [`f${n}`, n])));
