@@ -9,6 +9,7 @@ import type { ShardReport } from '../api/shard-reports.ts';
  *
  *   shard-000123     a shard's standard output; `result` for a merge shard, and `shard-000123.stdout` beside declared outputs
  *   small/a.mp4      a file of a result, at its own path, or below `shard-000123/` if that path is taken
+ *   Berlin/1.png     a file that is named after its input `Berlin/1.jpg`, if another shard has a `1.png` too
  *   shard-000123.files/    in place of `shard-000123/`, if the standard output has that name
  *   shard-000123.failed/   the files that a failed shard left; no receipt covers them
  *   unverified/            the files that differ between the votes of a quorum
@@ -208,8 +209,18 @@ export function entryCollisions(
 export interface PlacingShard {
   readonly shard: number;
   readonly stdout?: string | undefined;
+  /** The path of its input file, if it has one. */
+  readonly file?: string | undefined;
   /** Tests a path of the shard's files. */
   readonly differs: (path: string) => boolean;
+}
+
+/** The place in the folder of the input `file` for an output that is named after that file. Null for any other, or an unsafe folder name. */
+export function besideInput(file: string | undefined, name: string): string | null {
+  const [, folder, stem = ''] = /^((?:[^./\\:*?"<>|\p{Cc}][^/\\:*?"<>|\p{Cc}]*(?<![. ])\/)+)([^/]+?)(?:\.[^./]*)?$/u.exec(file ?? '') ?? [];
+  const words = (text: string): string => ` ${text.replaceAll(/[^\p{L}\p{N}]+/gu, ' ')} `;
+  const base = name.slice(name.lastIndexOf('/') + 1);
+  return folder !== undefined && words(base).includes(words(stem)) ? folder + name : null;
 }
 
 /** Returns a function that gives an entry's `plain` place, unless it collides, and the `own` one below its shard's folder. */
@@ -224,12 +235,27 @@ export function placesAmong(
   const verified = entryCollisions(among(false), keyOf, mergesEqual);
   const unverified = entryCollisions(differing, keyOf, mergesEqual);
   const reserved = new Set([...shards.map(({ stdout }) => stdout), differing.length > 0 && UNVERIFIED_FOLDER]);
-  return ({ shard, stdout, differs }, entry) => {
+  const isReservedTop = (name: string): boolean => reserved.has(name.split('/', 1)[0]?.toLowerCase());
+  // A link must stay beside its target.
+  const withLinks = new Set(shards.flatMap(({ shard, entries }) => (entries.some(({ type }) => type === 'link') ? shard : [])));
+  function moved({ shard, file, differs }: PlacingShard, entry: NamedEntry): NamedEntry | null {
+    const mayMove = entry.type === 'file' && !withLinks.has(shard) && !differs(entry.path) && verified(entry);
+    const name = mayMove ? besideInput(file, entry.name ?? entry.path) : null;
+    return name === null || isReservedTop(name) ? null : { ...entry, name };
+  }
+  const candidates = shards.flatMap((shard) => shard.entries.flatMap((entry) => moved(shard, entry) ?? []));
+  const isTaken = entryCollisions(candidates.length === 0 ? [] : [...among(false), ...candidates], keyOf, false);
+  return (placing, entry) => {
+    const { shard, stdout, differs } = placing;
     const isUnverified = differs(entry.path);
     const name = entry.name ?? entry.path;
     const base = isUnverified ? `${UNVERIFIED_FOLDER}/` : '';
-    const collides = isUnverified ? unverified(entry) : verified(entry) || reserved.has(name.split('/', 1)[0]?.toLowerCase());
-    return { plain: base + name, collides, own: `${base}${shardFolder(shard, stdout === shardName(shard))}/${name}` };
+    const collides = isUnverified ? unverified(entry) : verified(entry) || isReservedTop(name);
+    const own = `${base}${shardFolder(shard, stdout === shardName(shard))}/${name}`;
+    const other = moved(placing, entry);
+    return other?.name === undefined || isTaken(other)
+      ? { plain: base + name, collides, own }
+      : { plain: other.name, collides: false, own };
   };
 }
 

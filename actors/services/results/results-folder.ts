@@ -32,7 +32,9 @@ const MAX_LINK_HOPS = 40;
 type Job = Pick<JobSummary, 'id' | 'shards' | 'hasMerge'>;
 type File = Omit<FileEntry, 'type'>;
 /** One object of a shard's result, with the patterns that its files must match. */
-type Part = Omit<ResultPart, 'part'> & Pick<ShardReport, 'shard' | 'outputPatterns'> & Partial<Pick<layout.PlacingShard, 'differs'>>;
+type Part = Omit<ResultPart, 'part'> &
+  Pick<ShardReport, 'shard' | 'input' | 'outputPatterns'> &
+  Partial<Pick<layout.PlacingShard, 'differs'>>;
 
 interface FolderIo {
   /** Must verify what it reads (`withVerifiedReads`). */
@@ -127,8 +129,8 @@ export class ResultsFolder {
     return collides ? own : plain;
   }
 
-  #placing({ shard, outputPatterns, differs = () => false }: Part): layout.PlacingShard {
-    return { shard, stdout: outputPatterns === undefined ? this.#stdoutOf(shard) : undefined, differs };
+  #placing({ shard, input, outputPatterns, differs = () => false }: Part): layout.PlacingShard {
+    return { shard, stdout: outputPatterns === undefined ? this.#stdoutOf(shard) : undefined, file: input.file, differs };
   }
 
   #stdoutOf(shard: number): string {
@@ -292,9 +294,9 @@ function isAccepted({ output }: ShardReport): boolean {
 }
 
 function partOf(report: ShardReport, kind: ShardAttachment['kind']): Part | undefined {
-  const { shard, outputPatterns } = report;
+  const { shard, input, outputPatterns } = report;
   const found = resultPart(report, kind);
-  return found && { ...found, shard, differs: unverifiedTest(found), ...(outputPatterns && { outputPatterns }) };
+  return found && { ...found, shard, input, differs: unverifiedTest(found), ...(outputPatterns && { outputPatterns }) };
 }
 
 /** The links that lead to a file of their set, directly or through other such links, each with that file. */

@@ -3,7 +3,7 @@ import { lstat, readdir, readlink } from 'node:fs/promises';
 import path from 'node:path';
 
 import { unverifiedTest } from '#contract/api/shard-reports.ts';
-import { attachedStdoutName, isClientRecord, RECORDS, shardFolder, UNVERIFIED_FOLDER } from '#contract/jobs/results-layout.ts';
+import { attachedStdoutName, besideInput, isClientRecord, RECORDS, shardFolder, UNVERIFIED_FOLDER } from '#contract/jobs/results-layout.ts';
 import type { ObjectRef } from '#contract/primitives.ts';
 import { deliveredAttachment, Receipt } from '#contract/receipts/receipt.ts';
 import type { ReceiptCheck } from '#contract/receipts/verify-receipt.ts';
@@ -146,7 +146,8 @@ export class ResultsCheck {
     const baseOf = (name: string): string => (differs(name) ? `${UNVERIFIED_FOLDER}/` : '');
     const misplacedOn = (system: string): (typeof all)[number] | undefined => {
       const stored = storedPaths(paths, system);
-      return all.find((entry) => !prefixes.some((prefix) => entry.savedAs === baseOf(entry.path) + prefix + stored(entry.path)));
+      const others = all.filter((entry) => entry.savedAs !== besideInput(saved.input?.file, stored(entry.path)));
+      return others.find((entry) => !prefixes.some((prefix) => entry.savedAs === baseOf(entry.path) + prefix + stored(entry.path)));
     };
     const misplaced = misplacedOn('linux') && misplacedOn('darwin') && misplacedOn('win32');
     if (misplaced) return outputCheck(false, `${misplaced.savedAs} is not the expected path of ${misplaced.path}`);

@@ -47,7 +47,7 @@ export async function placeShards(
     const entries = shard.files?.entries ?? [];
     const paths = entries.map((entry) => entry.path);
     const stored = storedPaths(paths, process.platform);
-    const placing = { shard: shard.entry.shard, stdout: shard.stdout?.name, differs: differsIn(shard) };
+    const placing = { shard: shard.entry.shard, stdout: shard.stdout?.name, file: shard.entry.input.file, differs: differsIn(shard) };
     return { shard, placing, entries: entries.map((entry) => ({ ...entry, name: stored(entry.path) })) };
   });
   // The places of declared outputs must not depend on their contents, because scripts read them.

@@ -35,6 +35,7 @@ export const SavedShard = z.object({
   entered: z.boolean().optional(),
   device: z.string().nullish(),
   shard: z.int().nonnegative(),
+  input: z.object({ file: z.string().optional() }).optional().catch(undefined),
   output: z.object({ sha256: Sha256 }).nullish(),
   attachment: z.object({ sha256: Sha256, kind: z.enum(['files', 'stdout']), agreed: z.array(z.string()).optional() }).optional(),
   stdout: z
