@@ -61,8 +61,17 @@ export class GenerationEnd {
     this.failWith(new GridError('MODEL_FAILED', reason, { fix: 'ask for fewer tokens, or use a faster machine' }));
   }
 
+  /** A completion that has begun has had its prompt computed. */
   failWith(error: GridError, promptTokens?: number): void {
-    if (!this.#settle('failed', this.#generation.completionTokens, promptTokens)) return;
+    const { completionTokens } = this.#generation;
+    if (
+      !this.#settle(
+        'failed',
+        completionTokens,
+        promptTokens ?? (completionTokens > 0 ? Math.max(1, this.#estimatedPromptTokens) : undefined),
+      )
+    )
+      return;
     this.#generation.args.sink.failed(error);
     this.stop();
   }
@@ -75,10 +84,10 @@ export class GenerationEnd {
 
   /** @param chargesPrompt a device has processed the prompt or is about to; it reports the real length only at the end */
   cancel(chargesPrompt: boolean): void {
-    const { attempt, replicaRequest, estimatedPromptTokens, completionTokens, args } = this.#generation;
+    const { attempt, replicaRequest, completionTokens } = this.#generation;
     replicaRequest.withdraw();
     attempt?.ref.cancelGeneration(attempt.id);
-    const promptTokens = chargesPrompt ? Math.min(estimatedPromptTokens, args.contextSize ?? Infinity) : this.#confirmedPromptTokens;
+    const promptTokens = chargesPrompt ? this.#estimatedPromptTokens : this.#confirmedPromptTokens;
     this.succeed({ finish: 'cancelled', device: attempt?.device ?? '', promptTokens, completionTokens, cachedTokens: 0 });
   }
 
@@ -98,6 +107,11 @@ export class GenerationEnd {
     this.#generation.context.stop();
   }
 
+  get #estimatedPromptTokens(): number {
+    const { estimatedPromptTokens, args } = this.#generation;
+    return this.#confirmedPromptTokens || Math.min(estimatedPromptTokens, args.contextSize ?? Infinity);
+  }
+
   /** A completion that fails during its confirmation has had its prompt computed. */
   get #confirmedPromptTokens(): number {
     const { phase } = this.#generation;
@@ -106,15 +120,16 @@ export class GenerationEnd {
 
   /** Goes to `ended` or `signing`, and records the usage. False if that has happened before. */
   #settle(outcome: string, completionTokens: number, promptTokens = this.#confirmedPromptTokens, signing?: Signing): boolean {
-    const { args, context, phase, attempt } = this.#generation;
+    const { args, context, phase, attempt, isAudit } = this.#generation;
     if (isDelivered(phase)) return false;
     this.#generation.releaseAll('stopped');
     this.#generation.phase = signing ?? { name: 'ended' };
     this.#forgetCleanup();
-    if (args.isProbe === true) return true;
+    // An audit that no other device could run has used nothing.
+    if (args.isProbe === true || (isAudit && promptTokens === 0)) return true;
     const tokens = { promptTokens: args.sharesPrompt === true ? 0 : promptTokens, completionTokens };
     const request = { id: args.generation, ...args.usage, model: args.model, device: attempt?.device ?? null };
-    const counting = { outlives: args.shown !== undefined, ...(args.piece?.isFirst === false && { requests: 0 }) };
+    const counting = { outlives: args.shown !== undefined, ...((isAudit || args.piece?.isFirst === false) && { requests: 0 }) };
     const used = { ...request, ...tokens, outcome, at: context.clock.wall(), ...counting };
     if (args.usageLog.record(used) !== 'accepted') args.services.log.error({ used }, 'usage not recorded');
     return true;

@@ -4,7 +4,7 @@ import type { UsageRow } from '#store/usage.ts';
 export interface UsedByAnswer extends Omit<UsageRow, 'requests'> {
   /** Another coordinator may resume the completion and record it again. */
   readonly outlives: boolean;
-  /** 0 for a later piece of a request. Default: 1. */
+  /** 0 for a later piece of a request, and for an audit. Default: 1. */
   readonly requests?: number;
 }
 

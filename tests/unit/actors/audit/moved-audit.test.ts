@@ -61,5 +61,9 @@ it('an audit that is preempted halfway yields the opinion of a single device', a
     audit?.ref.ended({ generation: second, outcome: 'stop', promptTokens: 4, completionTokens: 0, retryable: false });
     await stage.host.settle();
     expect(findings.map(({ finding }) => JSON.parse(finding ?? '') as unknown)).toMatchObject([{ verdict: 'right', auditors: [begin[1]] }]);
+    // An audit uses tokens, but is nobody's request.
+    await stage.host.advance(1_000);
+    const sums = await play.store.usageSums({ tenant: 'grid', apiKey: null, from: 0, to: Number.MAX_SAFE_INTEGER });
+    expect(sums).toMatchObject([{ requests: 0, promptTokens: 4 }]);
   });
 });

@@ -87,6 +87,8 @@ describe('a generation that moves', () => {
       expect(answer.devices).toEqual(['a', 'b', 'c', 'd']);
       expect(answer.text).toBe('one two three four');
       expect(await play.usage()).toEqual({ requests: 1, completionTokens: 4 });
+      const [sum] = await play.store.usageSums({ tenant: null, apiKey: null, from: 0, to: Number.MAX_SAFE_INTEGER });
+      expect(sum?.promptTokens).toBeGreaterThan(0);
     });
   });
 
