@@ -1,3 +1,5 @@
+import { isPrivateJob } from '#contract/jobs/private-job.ts';
+
 import type { NewAuditEvent } from './access-log.ts';
 import type { ErasureRow } from './erasures.ts';
 
@@ -5,8 +7,9 @@ import type { ErasureRow } from './erasures.ts';
 
 const BY_THE_GRID = { keyId: null, actor: null, role: null, address: null, status: 200 } as const;
 
-export function retentionEvent({ id, tenant }: { readonly id: string; readonly tenant: string }, at: number): NewAuditEvent {
-  return { ...BY_THE_GRID, at, tenant, action: 'retention deleted job', target: id, requestId: `retention-${id}-${at}`, details: {} };
+export function retentionEvent({ id, tenant, name }: Readonly<Record<'id' | 'tenant' | 'name', string>>, at: number): NewAuditEvent {
+  const details = isPrivateJob(id) ? {} : { names: { [id]: name } };
+  return { ...BY_THE_GRID, at, tenant, action: 'retention deleted job', target: id, requestId: `retention-${id}-${at}`, details };
 }
 
 /** One event for the whole erasure, because one for each machine would soon push all others out of the log. */

@@ -1,3 +1,4 @@
+import type { OldJobsPreview } from '#contract/api/upkeep/old-jobs.ts';
 import { GridError } from '#runtime/errors.ts';
 
 /** One tenant, or else all but those in `except`. */
@@ -12,6 +13,8 @@ export interface OldJobs extends TenantScope {
   /** Present if a user asks, and not the retention period. It leaves out the grid's own jobs, and with `by` those of other people. */
   readonly request?: { readonly by?: string | undefined };
 }
+
+export type DeletionPreview = Omit<OldJobsPreview, 'finishedBefore'>;
 
 export type FinishedJobs = { readonly ids: readonly string[] } | (OldJobs & { readonly limit: number });
 
@@ -56,7 +59,7 @@ export interface RetentionMethods extends StorageCountMethods {
   /** Deletes jobs, orders machines to erase their data, and returns their ids. Skips locked jobs and those that another job needs. */
   deleteJobs(which: FinishedJobs, at: number): Promise<readonly string[]>;
   /** The number of these jobs that can be deleted, and about how many bytes only they have. */
-  previewDeletion(which: OldJobs, signal?: AbortSignal): Promise<{ readonly jobs: number; readonly bytes: number }>;
+  previewDeletion(which: OldJobs, signal?: AbortSignal): Promise<DeletionPreview>;
   /** The id of a job that prevents this one's deletion: an unfinished one that needs it, or its retry. Null if there is none. */
   neededBy(job: string): Promise<string | null>;
   /**

@@ -10,7 +10,7 @@ export interface AuditAct {
   readonly kind: ActKind;
   readonly who: string;
   readonly did: string;
-  /** The current name of what was changed, or the beginning of its id if it has none any more. */
+  /** The name of what was changed, at that time if it was recorded; otherwise its current name, or the beginning of its id. */
   readonly name: string | null;
   readonly rest: string;
   /** The job or device of that name, if it still exists. */

@@ -1,8 +1,12 @@
 import type { Principal } from '#actors/tenant/tenant.protocol.ts';
 import { PERSON_SETTINGS } from '#contract/api/job-limits.ts';
+import { type NoticeTarget, targetsText } from '#contract/api/notices.ts';
 import { TENANT_SETTINGS } from '#contract/api/tenant-policy.ts';
+import { isPrivateJob } from '#contract/jobs/private-job.ts';
 import { POOL_SETTINGS } from '#contract/pools/pool-settings.ts';
 import type { NewAuditEvent } from '#store/access-log.ts';
+
+import { phraseOf } from './audit-phrases.ts';
 
 /** A request or socket event that was answered. */
 export interface AnsweredRequest {
@@ -15,6 +19,8 @@ export interface AnsweredRequest {
   readonly parameter?: string | undefined;
   /** The tenant that the resource in the path belongs to, if that is known. */
   readonly owner?: string | undefined;
+  /** The names that the jobs, devices and keys of the request had before it, by id. */
+  readonly names?: Readonly<Record<string, string>> | undefined;
   readonly body: unknown;
   readonly status: number;
   readonly response: unknown;
@@ -76,6 +82,8 @@ const RECORDED_FIELDS = [
   ...Object.keys(TENANT_SETTINGS),
   ...Object.keys(POOL_SETTINGS),
 ];
+/** The most items of a list that is recorded. */
+export const MAX_LISTED = 100;
 const MAX_TEXT_LENGTH = 200;
 /** A user may paste a key, token or code where its id belongs. */
 const SECRET = /(cg_[0-9A-Za-z]{16}_|cg[tsl]_(?:tmp_)?)[0-9A-Za-z]{16,}/g;
@@ -99,6 +107,20 @@ export function auditEntry(answered: AnsweredRequest): Omit<NewAuditEvent, 'at'>
     settings.push(['jobs', response['jobs']], ['finishedBefore', new Date(Number(body['finishedBefore'])).toISOString()]);
   if (action === 'POST /api/tenants/:name/hand-over' && status < 400)
     settings.push(['from', redactValue(body['from'])], ['to', redactValue(body['to'])]);
+  // The response has only the host of a webhook.
+  if (action === 'PUT /api/tenants/:name' && body['notify'] !== undefined)
+    settings.push(['notify', redactText(targetsText(response['notify'] as NoticeTarget[] | undefined)) || null]);
+  if (fieldsOf(answered.response)['code'] === 'STORAGE_QUOTA' && status >= 400) settings.push(['code', 'STORAGE_QUOTA']);
+  const names = { ...answered.names };
+  if (
+    phraseOf(action)?.names === 'job' &&
+    target !== undefined &&
+    !isPrivateJob(target.toLowerCase()) &&
+    typeof response['name'] === 'string'
+  )
+    names[target] ??= response['name'];
+  if (Object.keys(names).length > 0)
+    settings.push(['names', Object.fromEntries(Object.entries(names).map(([id, name]) => [id, redactText(name)]))]);
   const release = fieldsOf(body['package'])['sha256'];
   return {
     tenant: tenantOf(answered, response),
@@ -132,7 +154,7 @@ function fieldsOf(value: unknown): Fields {
 }
 
 function isSetting(value: unknown): boolean {
-  if (Array.isArray(value)) return value.length <= 100 && value.every((item) => typeof item === 'string');
+  if (Array.isArray(value)) return value.length <= MAX_LISTED && value.every((item) => typeof item === 'string');
   return value === null || ['string', 'number', 'boolean'].includes(typeof value);
 }
 

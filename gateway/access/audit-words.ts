@@ -33,6 +33,8 @@ const LABELS: Readonly<Record<string, string | null | undefined>> = {
   millionCompletionTokens: 'per million completion tokens',
   size: 'bytes',
   app: 'module',
+  notify: 'notices to',
+  names: null,
   created: null,
   subject: null,
 };
@@ -54,7 +56,10 @@ export function describeEvent(event: AuditEvent, names: Names): AuditAct {
     name,
     rest: phrase.rest,
     link: to !== null && target !== null && names[to].has(target) ? { to, id: target } : null,
-    details: status < 400 ? settingsText(event, name, names) : `${FAILURES[status] ?? 'the grid failed'} (${status})`,
+    details:
+      status < 400
+        ? settingsText(event, name, names)
+        : `${event.details['code'] === 'STORAGE_QUOTA' ? 'over the storage quota' : (FAILURES[status] ?? 'the grid failed')} (${status})`,
     event,
   };
 }
@@ -66,11 +71,16 @@ function anonymousActor(action: string): string {
   return action.startsWith('POST ') ? 'A machine' : 'The grid';
 }
 
+/** The name at the time of the event. Events of 0.5.0 have none. */
+function recordedName(details: AuditEvent['details'], id: string): string | undefined {
+  return new Map(Object.entries((details['names'] ?? {}) as Record<string, string>)).get(id);
+}
+
 function nameOf({ target, details }: AuditEvent, { names: source }: Phrase, names: Names): string | null {
   if (target === null || source === undefined) return null;
   if (source === 'target') return target;
   const given = typeof details['name'] === 'string' ? details['name'] : undefined;
-  return (source === 'hash' ? undefined : (names[source].get(target) ?? given)) ?? shortId(target);
+  return (source === 'hash' ? undefined : (recordedName(details, target) ?? given ?? names[source].get(target))) ?? shortId(target);
 }
 
 /** Shortens a UUID or a hash. Other text, such as a misspelt name in a refused request, stays whole. */
@@ -84,7 +94,7 @@ function settingsText({ details, tenant }: AuditEvent, name: string | null, name
     if (typeof value === 'boolean') return value ? 'yes' : 'no';
     if (typeof value === 'number') return field.endsWith('Seconds') ? secondsText(value) : String(value);
     if (typeof value !== 'string') return 'none';
-    return (field.startsWith('device') ? names.device.get(value) : undefined) ?? shortId(value);
+    return (field.startsWith('device') ? (recordedName(details, value) ?? names.device.get(value)) : undefined) ?? shortId(value);
   }
   const isShownElsewhere = (field: string, value: unknown): boolean =>
     (field === 'name' && value === name) || (field === 'tenant' && value === tenant);

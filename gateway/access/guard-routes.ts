@@ -3,6 +3,7 @@ import type { FastifyInstance, FastifyReply, FastifyRequest } from 'fastify';
 import { ASK } from '#actors/ask-deadlines.ts';
 import type { Principal } from '#actors/tenant/tenant.protocol.ts';
 import { TenantName } from '#contract/api/tenant-policy.ts';
+import { isPrivateJob } from '#contract/jobs/private-job.ts';
 import { JobId, Sha256 } from '#contract/primitives.ts';
 import type { Store } from '#store/store.ts';
 
@@ -10,11 +11,14 @@ import type { GatewayArgs } from '../context.ts';
 import { clientAddress } from '../http/client-address.ts';
 import { bearerOf, whenClosed } from '../http/requests.ts';
 import { routeNameOf } from '../http/router.ts';
-import type { AnsweredRequest } from './audit-entry.ts';
+import { type AnsweredRequest, MAX_LISTED } from './audit-entry.ts';
 import type { AuditLog } from './audit-log.ts';
+import { type Phrase, phraseOf } from './audit-phrases.ts';
 import { changesState, denial, takesKey } from './permissions.ts';
 
-type PendingEntry = { -readonly [Field in 'action' | 'by' | 'parameter' | 'owner' | 'response' | 'identity']?: AnsweredRequest[Field] };
+type PendingEntry = {
+  -readonly [Field in 'action' | 'by' | 'parameter' | 'owner' | 'names' | 'response' | 'identity']?: AnsweredRequest[Field];
+};
 
 /** The audit entries of requests that have not been answered yet. */
 const pendingEntries = new WeakMap<FastifyRequest, PendingEntry>();
@@ -49,6 +53,8 @@ export function guardRoutes(app: FastifyInstance, args: GatewayArgs, audit: Audi
     // The route refuses an unknown key.
     if (by === null) return;
     if (pending !== undefined) Object.assign(pending, { by, owner: await ownerOf(services.store, by, action, pending.parameter) });
+    if (pending?.parameter !== undefined)
+      pending.names = await namesOf(services.store, by, phraseOf(action)?.names, [pending.parameter]).catch(() => ({}));
     const refusal = denial(by, action);
     if (refusal !== undefined) throw refusal;
   }
@@ -71,6 +77,15 @@ export function guardRoutes(app: FastifyInstance, args: GatewayArgs, audit: Audi
     if (cached !== undefined) return done(denial(cached, action));
     check(action, key, pending).then(() => done(), done);
   });
+  app.addHook('preHandler', (request, _reply, done) => {
+    const pending = pendingEntries.get(request);
+    const { device, devices } = (pending?.by && (request.body as { device?: unknown; devices?: unknown } | undefined)) ?? {};
+    const ids = [device, devices].flat().filter((id) => typeof id === 'string');
+    if (pending?.by === undefined || ids.length === 0 || ids.length > MAX_LISTED) return done();
+    // The route refuses an invalid id.
+    const found = namesOf(services.store, pending.by, 'device', ids).catch(() => ({}));
+    void found.then((names) => Object.assign(pending, { names: { ...pending.names, ...names } })).then(() => done());
+  });
   app.addHook('preSerialization', (request, _reply, payload, done) => {
     const pending = pendingEntries.get(request);
     if (pending !== undefined) pending.response = payload;
@@ -90,4 +105,19 @@ async function ownerOf(store: Store, by: Principal, action: string, id: string |
     return Sha256.safeParse(id).success ? (await store.findEnvironment(id))?.tenant : undefined;
   if (action.includes(' /api/keys/:id')) return (await store.findApiKey(id))?.tenant;
   return action.includes(' /api/tenants/:name') && TenantName.safeParse(id).success ? id : undefined;
+}
+
+/** The names that the caller may see, by id. They are looked up first, because the request may change or delete them. */
+async function namesOf(store: Store, by: Principal, kind: Phrase['names'], ids: readonly string[]): Promise<Record<string, string>> {
+  const tenant = by.role === 'admin' ? null : by.tenant;
+  if (kind === 'job')
+    return Object.fromEntries(
+      await store.jobNames(
+        ids.filter((id) => !isPrivateJob(id.toLowerCase())),
+        tenant,
+      ),
+    );
+  if (kind === 'device') return Object.fromEntries((await store.listDevices(ids)).map(({ id, name }) => [id, name]));
+  const key = kind === 'key' ? await store.findApiKey(ids[0] ?? '') : null;
+  return key !== null && key.tenant === (tenant ?? key.tenant) ? { [key.id]: key.name } : {};
 }

@@ -1,6 +1,7 @@
 import type { AuditEvent } from '#contract/api/access.ts';
 import { type ActKind, actText, type AuditAct, type AuditActsPage } from '#contract/api/audit-acts.ts';
 import { isPrivateJob } from '#contract/jobs/private-job.ts';
+import { searchText } from '#contract/search-text.ts';
 import type { AuditEventQuery } from '#store/access-log.ts';
 import type { Store } from '#store/store.ts';
 
@@ -27,7 +28,7 @@ export async function readActs(
   { kind, find = '', steps, limit, ...filter }: ActsQuery,
   reader: string | undefined,
 ): Promise<AuditActsPage> {
-  const words = find.toLowerCase().split(/\s+/);
+  const words = searchText(find).split(/\s+/);
   const [devices, keys] = await Promise.all([store.listDevices(), store.listApiKeys()]);
   const deviceAndKeyNames = {
     device: new Map(devices.map(({ id, name }) => [id, name])),
@@ -66,6 +67,6 @@ async function namesOf(store: Source, events: readonly AuditEvent[], reader: str
 
 function matches(act: AuditAct, words: readonly string[]): boolean {
   const { tenant, target, address } = act.event;
-  const text = [act.who, actText(act), act.details, tenant, target, address].join(' ').toLowerCase();
+  const text = searchText([act.who, actText(act), act.details, tenant, target, address].join(' '));
   return words.every((word) => text.includes(word));
 }

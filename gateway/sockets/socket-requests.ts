@@ -66,7 +66,7 @@ export function serveRequests(socket: Socket, args: GatewayArgs, audit: Pick<Aud
         })
         .catch((error: unknown) => {
           if (!Refusal.is(error)) services.log.error({ error, event }, 'socket request failed');
-          record(statusOf(error));
+          record(statusOf(error), problemOf(error));
           reply({ ok: false, error: problemOf(error) });
         });
     });

@@ -210,7 +210,7 @@ it('previews the deletion of old jobs: not those that stay needed, and only the 
   const preview = await store.previewDeletion(which);
   await countAll(store, NOW, shouldContinue);
   expect(await store.previewDeletion(which)).toEqual(preview);
-  expect(await store.previewDeletion({ ...which, request: { by: 'ben' } })).toEqual({ jobs: 0, bytes: 0 });
+  expect(await store.previewDeletion({ ...which, request: { by: 'ben' } })).toEqual({ jobs: 0, bytes: 0, latest: [] });
   const { usedBytes } = await store.measureStorage('acme', NOW);
   expect(await store.deleteJobs({ ...which, limit: 9 }, NOW)).toEqual([jobId(0), jobId(1)]);
   expect(preview).toEqual({ jobs: 2, bytes: usedBytes - (await store.measureStorage('acme', NOW)).usedBytes });
@@ -280,5 +280,9 @@ it('previews the saved files of a session', async () => {
   await scene.store.recordObjects([list, part], 1);
   const saved = { job: id, index: 0, device: 'a', fence: { epoch: 1, seq: 1 }, object: list, parts: [part], steps: 1, at: 1 };
   await scene.store.saveCheckpoint(saved, scene.epoch());
-  expect(await scene.store.previewDeletion({ finishedBefore: NOW })).toEqual({ jobs: 1, bytes: bytes + list.size + part.size });
+  expect(await scene.store.previewDeletion({ finishedBefore: NOW })).toMatchObject({
+    jobs: 1,
+    bytes: bytes + list.size + part.size,
+    latest: { length: 1 },
+  });
 });

@@ -23,6 +23,8 @@ export const OldJobsPreview = z.object({
   jobs: z.number(),
   /** About how much data only they have. */
   bytes: z.number(),
+  /** The five of them that ended last. */
+  latest: z.array(z.object({ name: z.string(), tenant: z.string(), submittedBy: z.string() })),
 });
 export type OldJobsPreview = z.infer<typeof OldJobsPreview>;
 

@@ -57,14 +57,14 @@ function deleteJobs(db: Database, which: FinishedJobs, at: number): Promise<read
     tx.send(releaseObjectsOf(locked.rows.map(({ id }) => id)));
     tx.send(markObjectsOf(sql`j.id = any(${locked.rows.map(({ id }) => id)}::uuid[]) and j.counted is not null`));
     // A new statement sees the jobs that were created before the locks were granted.
-    const { rows } = await sql<{ id: string; tenant: string; submitted_at: number }>`
+    const { rows } = await sql<{ id: string; tenant: string; name: string; submitted_at: number }>`
       with needs as materialized (${JOB_DEPENDENCIES}),
         gone as (delete from jobs j where j.id = any(${locked.rows.map(({ id }) => id)}::uuid[]) and ${HAS_NO_DEPENDENTS}
-          returning j.id, j.tenant, j.submitted_at, j.counted),
+          returning j.id, j.tenant, j.submitted_at, j.counted, coalesce(j.outline ->> 'name', j.spec ->> 'name') as name),
         uncounted as (${addToTotals(countedIn('gone', -1))}),
         noted as (insert into deleted_jobs (job_id) select id from gone),
         unsealed as (delete from manifests m using gone where m.job_id = gone.id)
-      select id, tenant, submitted_at from gone order by id
+      select id, tenant, name, submitted_at from gone order by id
     `.execute(tx);
     const gone = sql`select * from json_to_recordset(${JSON.stringify(rows)}::json) as gone (id uuid, tenant text, submitted_at bigint)`;
     tx.send(orderErasures(gone, 'deleted', at));

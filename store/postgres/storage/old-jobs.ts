@@ -3,7 +3,7 @@ import { type RawBuilder, sql } from 'kysely';
 import { LINK_SESSION, personName } from '#contract/api/person.ts';
 import { PRIVATE_JOB_IDS } from '#contract/jobs/private-job.ts';
 
-import type { OldJobs } from '../../retention.ts';
+import type { DeletionPreview, OldJobs } from '../../retention.ts';
 import { cancelOnAbort } from '../cancel-on-abort.ts';
 import { type Database, inTransaction } from '../transaction.ts';
 import { COUNT_OF_JOB, hashesIn, IS_NO_SERVER, PARTS_OF_JOB } from './job-parts.ts';
@@ -41,16 +41,16 @@ export function isOld({ finishedBefore, request, ...scope }: OldJobs): RawBuilde
 }
 
 /** It counts an object if nothing that stays has it. It reads the shards only of jobs that may have stored outputs. */
-export function previewDeletion(db: Database, which: OldJobs, signal?: AbortSignal): Promise<{ jobs: number; bytes: number }> {
+export function previewDeletion(db: Database, which: OldJobs, signal?: AbortSignal): Promise<DeletionPreview> {
   const stays = sql`j.id not in (select id from chosen)`;
   // As for quotas, what another tenant has makes no difference.
   const isSeen = which.tenant === undefined ? sql`true` : sql`j.tenant = ${which.tenant}`;
   const ofTenant = (table: string) => sql`${sql.table(table)} j where ${isSeen}`;
   return inTransaction(db, async (tx) => {
     tx.send(USE_INDEXES);
-    const preview = sql<{ jobs: number; bytes: number }>`
+    const preview = sql<DeletionPreview>`
       with recursive needs as materialized (${JOB_DEPENDENCIES}),
-        old as materialized (select id, retry_of, ${IS_NOT_NEEDED} as is_free from jobs j where ${isOld(which)}),
+        old as materialized (select id, retry_of, finished_at, ${IS_NOT_NEEDED} as is_free from jobs j where ${isOld(which)}),
         kept (id, retry_of) as (
           select id, retry_of from old j
           where not is_free or exists (select from jobs r where r.retry_of = j.id and r.id not in (select id from old) offset 0)
@@ -77,9 +77,12 @@ export function previewDeletion(db: Database, which: OldJobs, signal?: AbortSign
             select sha256 from ${CHECKPOINT_OBJECTS} c group by sha256 having bool_and(job_id in (select id from chosen))
           ) saved
         )
-      )::bigint as bytes
+      )::bigint as bytes, (
+        select coalesce(json_agg(json_build_object('name', spec ->> 'name', 'tenant', tenant, 'submittedBy', submitted_by) order by finished_at desc), '[]')
+        from jobs where id in (select id from old where id in (select id from chosen) order by finished_at desc limit 5)
+      ) as latest
       from (select coalesce(counted, ${COUNT_OF_JOB}) as c from chosen join jobs j using (id) offset 0) counts
     `;
-    return (await cancelOnAbort(db, tx, signal, () => preview.execute(tx))).rows[0] ?? { jobs: 0, bytes: 0 };
+    return (await cancelOnAbort(db, tx, signal, () => preview.execute(tx))).rows[0] ?? { jobs: 0, bytes: 0, latest: [] };
   });
 }

@@ -56,7 +56,8 @@ export function retentionMethods(connection: Connection, tables: Tables): Retent
           tx.remove(tables.manifests, job.row.id);
           tx.put(tables.deletedJobs, job.row.id, job);
           orderErasure(tx, tables, job, 'deleted', at);
-          if ('finishedBefore' in which && !which.request) insertAuditEvents(tx, tables, [retentionEvent(job.row, at)]);
+          if ('finishedBefore' in which && !which.request)
+            insertAuditEvents(tx, tables, [retentionEvent({ ...job.row, name: job.row.spec.name }, at)]);
         }
         return gone.map(({ row }) => row.id).sort();
       }),
@@ -64,7 +65,11 @@ export function retentionMethods(connection: Connection, tables: Tables): Retent
     previewDeletion: (which) =>
       connection.read('previewDeletion', () => {
         const sizes = idle().flatMap((job) => (isOld(job, which) ? JSON.stringify(job.row.spec).length : []));
-        return { jobs: sizes.length, bytes: sizes.reduce((sum, size) => sum + size, 0) };
+        const latest = idle()
+          .filter((job) => isOld(job, which))
+          .slice(-5)
+          .map(({ row: { spec, tenant, submittedBy } }) => ({ name: spec.name, tenant, submittedBy }));
+        return { latest, jobs: sizes.length, bytes: sizes.reduce((sum, size) => sum + size, 0) };
       }),
     // Its measurements and sweeps read everything, so it keeps no totals.
     countStorage: () => Promise.resolve(false),

@@ -62,7 +62,7 @@ it('says who did what to which named thing, once for each act', async () => {
   expect(await lines()).toEqual([
     'ann submitted the job primes',
     'ann created the enrolment token office [valid for: 2 h; trusted: no]',
-    'A machine joined the grid as the device desk [name: pc-7]',
+    'A machine joined the grid as the device pc-7',
     'ann revoked the enrolment token office',
     'ann added devices to the pool lab [devices: desk]',
     'ann set the limits of the key chat [requests per minute: 60; monthly tokens: none]',
