@@ -306,7 +306,13 @@ function modelAndTrustTests(ui: RealGridUi): void {
     const page = await open('/models/coder');
     await button(page, 'Unload').click();
     await page.getByText('loads on first request').waitFor();
+    // A real batch could end before the dialog opens.
+    const batch = { id: 'b', status: 'in_progress', created_at: 1, metadata: { model: 'coder', name: 'tickets.csv' }, errors: null };
+    await page.route('**/v1/batches?*', (route) =>
+      route.fulfill({ json: { data: [{ ...batch, request_counts: { total: 2, completed: 1, failed: 0 } }] } }),
+    );
     await button(page, 'Remove').click();
+    await page.getByText('Still running: the batch tickets.csv').waitFor();
     await button(page, 'Remove the model').click();
     await page.getByText('No models yet').waitFor();
   });

@@ -3,6 +3,7 @@ import { expect, it } from 'vitest';
 
 import { accessibilityViolations } from '#tests/support/browser.ts';
 
+import { checkView } from './check-view.ts';
 import { describeRealGridUi } from './real-grid-ui.ts';
 
 const click = (page: Page, name: string): Promise<void> => page.getByRole('button', { name, exact: true }).click();
@@ -100,7 +101,9 @@ describeRealGridUi('device pools', (ui) => {
     await page.getByLabel('Ended more than').fill('0.00002');
     await page.getByLabel('Whose jobs').selectOption('All jobs of default');
     await click(page, 'Preview');
-    await page.getByRole('dialog', { name: 'Delete 1 job?' }).waitFor();
+    await page.getByRole('dialog', { name: 'Delete 1 job?' }).getByText('All jobs of default that ended before').waitFor();
+    await page.getByRole('dialog').getByText('old by first admin in default').waitFor();
+    await checkView(page, 'old-jobs');
     await click(page, 'Delete');
     await page.getByRole('status').getByText('Deleted 1 job.').waitFor();
     expect(await accessibilityViolations(page)).toEqual([]);

@@ -160,6 +160,7 @@ it('renames a device, changes its trust, and records the changes in the audit lo
   expect(await grid.corpgrid('pools', 'create', 'Bad Name')).toMatchObject({ code: 2, stderr: expect.stringContaining('finance-pcs') });
   await expect(finance.pools.create('mine')).rejects.toMatchObject({ code: 'FORBIDDEN' });
   const details = (await grid.client.events({})).map((event) => event.details);
-  expect(details).toContainEqual({ name: 'ledger', trusted: true, pools: ['other'] });
-  expect(details).toContainEqual({ devices: [inside.device] });
+  const names = { [inside.device]: 'inside' };
+  expect(details).toContainEqual({ name: 'ledger', trusted: true, pools: ['other'], names });
+  expect(details).toContainEqual({ devices: [inside.device], names });
 });

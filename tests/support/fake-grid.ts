@@ -125,6 +125,7 @@ export async function startFakeGrid({
       '/api/builders': [],
       '/api/notices': [],
       '/api/schedules': [],
+      '/api/storage': [],
       '/api/usage': usage,
     };
     const list = pathname.endsWith('/history') && pathname.startsWith('/api/devices/') ? [] : lists[pathname];

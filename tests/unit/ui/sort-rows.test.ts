@@ -10,6 +10,16 @@ it('sorts numbers by value, with missing values last in both directions', () => 
   expect(isNumeric(rows, 0)).toBe(true);
 });
 
+it.each([
+  [['0,015', '0,05', '0,1', '0,5', '2', '1.200,5']],
+  [['-3%', '9 %', '12,5%', '100%']],
+  [['5%', '0.1', '20%']],
+  [['999.5', '1,200', '1,000,000']],
+])('sorts %j as numbers', (cells) => {
+  const reversed = cells.toReversed().map((cell) => [cell]);
+  expect([isNumeric(reversed, 0), sortRows(reversed, 0, false).flat()]).toEqual([true, cells]);
+});
+
 it('sorts text after numbers, and the numbers in it by value', () => {
   const names = [['run10'], ['run9'], ['3']];
   expect(sortRows(names, 0, false).flat()).toEqual(['3', 'run9', 'run10']);

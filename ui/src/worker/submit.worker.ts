@@ -2,6 +2,7 @@ import '../app/no-eval.ts';
 
 import { expose } from 'comlink';
 
+import type { RetryChanges } from '#contract/api/retry.ts';
 import type { NewSchedule } from '#contract/schedules/schedules.ts';
 import { packJob, packJobs, type PackedJob } from '#sdk/client/pack-job.ts';
 import type { LeftOut } from '#sdk/client/pack/left-out.ts';
@@ -16,6 +17,7 @@ import { mountFiles, type DroppedFile } from '../platform/mounted-files.ts';
 import type { Earlier } from '../routes/jobs/new/earlier-job.ts';
 import { FORM_LABELS } from '../routes/jobs/new/field-names.ts';
 import type { Comparison } from './again/pack-again.ts';
+import { retryChanges } from './again/retry-changes.ts';
 import { type JobPreview, previewOf } from './job-preview.ts';
 import { type Outcome, outcomeOf } from './outcome.ts';
 import { browserUploads } from './upload-object.ts';
@@ -38,6 +40,8 @@ export interface PackSummary {
 }
 
 let packed: readonly PackedJob[] = [];
+/** Set if the packed job is a retry. Its id stays the same for every try. */
+let retried: { readonly job: string; readonly id: string; readonly changes: RetryChanges } | undefined;
 
 const httpOf = (key: string): GridHttp => createGridHttp({ base: '', key, fetch: (url, init) => fetch(url, init) });
 
@@ -71,6 +75,8 @@ const submitter = {
         const options = { fromFlags: true, labels: FORM_LABELS, outFolders: ['/results'], onProgress: onStep, isScheduled, ...again };
         packed = [await packJob(job, '/', randomId(), options).catch((error: unknown) => Promise.reject(namingFlags(error)))];
       }
+      retried =
+        earlier?.isRetry && packed[0] ? { job: earlier.id, id: randomId(), changes: retryChanges(earlier, packed[0].spec) } : undefined;
       const sources = 'jobFile' in request ? {} : { dropped: files, comparison, fetchInput };
       const previews = await Promise.all(packed.map((job) => previewOf(job, sources)));
       return {
@@ -84,10 +90,14 @@ const submitter = {
 
   /** Resolves to the ids of the jobs; a `schedule` has none yet. After a failure it may be called again, and creates no job twice. */
   submit(key: string, onBytes: (sent: number, total: number) => void, schedule?: ScheduleRequest): Promise<Outcome<string[]>> {
-    const { submit, saveSchedule } = httpOf(key);
+    const { submit, saveSchedule, retry } = httpOf(key);
     const client = { ...browserUploads(key), submit };
     // The objects must stay readable for another try. The page ends the worker, which frees them.
     const jobs = packed.map((job) => ({ ...job, close() {} }));
+    if (retried !== undefined) {
+      const { job, id, changes } = retried;
+      return outcomeOf(() => uploadJobs(client, jobs, { onBytes }).then(async () => [(await retry(job, id, true, changes)).id]));
+    }
     if (schedule === undefined) return outcomeOf(async () => (await submitPacked(client, jobs, { onBytes })).map(({ id }) => id));
     const { name, ...options } = schedule;
     return outcomeOf(() => uploadJobs(client, jobs, { onBytes }).then(async () => (await saveSchedule(name, jobs, options), [])));

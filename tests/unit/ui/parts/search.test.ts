@@ -9,6 +9,7 @@ describe('search', () => {
     expect(matchesSearch(' REPORT  month', knownBy)).toBe(true);
     expect(matchesSearch('6f1f', knownBy)).toBe(true);
     expect(matchesSearch('report 7', knownBy)).toBe(false);
+    expect([matchesSearch('cafe', ['Café']), matchesSearch('café', ['cafe\u0301'])]).toEqual([true, true]);
     // A word does not match across two fields.
     expect(matchesSearch('report6f', knownBy)).toBe(false);
   });

@@ -5,7 +5,8 @@ import { globMatcher } from '#runtime/files/glob.ts';
 import { usesOfOtherShards } from '../../../../ui/src/routes/job/other-shards.ts';
 import { EMPTY_INDEX, extendIndex } from '../../../../ui/src/routes/job/results/output-index.ts';
 import { nameScale, numberScale } from '../../../../ui/src/routes/job/table/chart-scale.ts';
-import { namedInputs, suggestedPatterns } from '../../../../ui/src/routes/jobs/new/command-files.ts';
+import { namedInputs, suggestedPatterns, suggestedSource } from '../../../../ui/src/routes/jobs/new/command-files.ts';
+import { defaultName } from '../../../../ui/src/routes/jobs/new/job-form.ts';
 import { withAdded, withRestored } from '../../../../ui/src/routes/jobs/new/dropped-files.ts';
 
 describe('the suggested patterns', () => {
@@ -84,7 +85,7 @@ describe('an axis of the chart', () => {
       ['3', '4'],
     ],
   ])('covers %j', (cells, ticks) => {
-    const scale = numberScale(cells);
+    const scale = numberScale(cells, Number);
     expect(scale.ticks.map(({ text }) => text)).toEqual(ticks);
     for (const cell of cells) expect(Math.abs(scale.positionOf(cell) - 0.5)).toBeLessThan(0.5 + 1e-9);
   });
@@ -92,4 +93,24 @@ describe('an axis of the chart', () => {
   it('gives equal names one position', () => {
     expect(['a', 'b'].map(nameScale(['a', 'b', 'a']).positionOf)).toEqual([0.25, 0.75]);
   });
+});
+
+it.each([
+  ['python3 fit.py {rate}', ['rates.csv'], 'csv'],
+  ['python3 fit.py {id}', ['rows.jsonl'], 'jsonl'],
+  ['wc {file}', ['rates.csv'], 'each'],
+  ["awk '{print}' rates.csv", ['rates.csv'], 'single'],
+  ['python3 fit.py {rate}', ['fit.py'], 'single'],
+])('%s with %j runs as %s', (script, paths, source) => {
+  expect(suggestedSource(script, paths)).toBe(source);
+});
+
+it.each([
+  ['python3 -u src/fit.py 1', 'fit.py'],
+  ['python3 -m pytest', 'pytest'],
+  ['python3 -c "print(1)"', 'python3'],
+  ['python3 {file}', 'python3'],
+  ['convert a b', 'convert'],
+])('%s is named %s', (script, name) => {
+  expect(defaultName(script)).toBe(name);
 });

@@ -69,3 +69,10 @@ it('starts the charts at the first sample, and keeps the gaps after it', () => {
   const shown = withoutLeadingGap({ from: 0, stepMs: 10, series: { devices } } as GridHistory);
   expect([timesOf(shown)[0], shown.series.devices]).toEqual([400, devices.slice(40)]);
 });
+
+it('lists a used-up storage quota, and no job that has only a note', () => {
+  const jobs = [job('restarted', { state: 'done', finishedAt: NOW, notes: ['a shard started again with more memory'] })];
+  const storage = [9, 10].map((usedBytes) => ({ tenant: `t${usedBytes}`, usedBytes, quotaBytes: 10 }));
+  const items = attentionItems({ totals: fleetTotals([]), cells: [], jobs, models: [], deployments: [], missing: [], storage, now: NOW });
+  expect(items.map(({ title }) => title)).toEqual(['Tenant t10 has used up its storage quota']);
+});

@@ -117,7 +117,10 @@
   {#if isOpen && may('POST /api/jobs/:id/cancel')}<Button onclick={() => cancelDialog.open()}>Cancel</Button>{/if}
   {#if stopped && summary.open === undefined && may('POST /api/jobs/:id/retry')}
     {#if remaining > 0}
-      <Button look="solid" busy={action.busy} title="A new job runs only the shards without a result." onclick={() => action.run(() => retry(true))}>{accepted > 0 ? 'Retry failed shards' : 'Retry'}</Button>
+      <Button look="solid" busy={action.busy} title="A new job runs only the shards without a result." onclick={() => action.run(() => retry(true))}>{accepted === 0 ? 'Retry' : summary.counts.failed > 0 ? 'Retry failed shards' : 'Run the remaining shards'}</Button>
+      {#if isCommand && accepted > 0 && may('GET /api/jobs/:id/spec')}
+        <Button title="Opens the form, to run the shards without a result with corrected files." onclick={() => router.go(`/jobs/new?again=${summary.id}&failed`)}>Fix and retry</Button>
+      {/if}
     {/if}
     <Button busy={action.busy} onclick={() => retryDialog.open()}>Retry with other limits</Button>
     {#if isCommand === false}<Button busy={action.busy} onclick={() => action.run(() => retry(false))}>Run again</Button>{/if}

@@ -2,7 +2,6 @@
   import type { JobSummary } from '#contract/api/live.ts';
   import type { RetryChanges } from '#contract/api/retry.ts';
 
-  import Command from '../../parts/Command.svelte';
   import Confirm from '../../parts/Confirm.svelte';
   import NumberField from '../../parts/NumberField.svelte';
 
@@ -28,6 +27,4 @@
   <NumberField label="Memory in MiB" min={1} max={1_048_576} step={1} bind:value={memoryMiB} />
   <NumberField label="Time in minutes" min={0.01} max={20_160} step="any" bind:value={minutes} />
   <NumberField label="Cores" min={0.01} max={4_096} step="any" bind:value={cores} />
-  <p><b>Run again</b> changes the command or the files, and keeps no results. To change files and keep the results, run this in the job’s folder:</p>
-  <Command text="corpgrid retry {summary.id} --failed --update" />
 </Confirm>

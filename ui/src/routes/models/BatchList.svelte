@@ -30,6 +30,8 @@
 
   const matching = $derived((list.value?.data ?? []).filter(({ metadata }) => names?.includes(metadata?.['model'] ?? '') ?? true));
   const batches = $derived(matching.filter((batch, at) => at < SHOWN || !hasEnded(batch)));
+  /** The unfinished batches that may need the model. One from a file of requests does not say which model it uses. */
+  export const unfinished = (): string[] => (list.value?.data ?? []).filter((batch) => !hasEnded(batch) && (matching.includes(batch) || batch.metadata?.['model'] === undefined)).map(nameOf);
   const nameOf = ({ id, metadata }: Batch): string => metadata?.['name'] ?? id;
 
   function glyphOf(batch: Batch): CellKind {

@@ -48,6 +48,7 @@
   function act(what: 'load' | 'unload', device?: string): void {
     void action.run(() => http.modelAction(name, what, { device })).then(report.refresh);
   }
+  let batchList = $state<BatchList>();
   async function remove(): Promise<void> {
     await http.deleteModel(name);
     router.go('/models');
@@ -110,7 +111,7 @@
         </Section>
         {#if may('POST /v1/batches') && !isSpeech}
           {#key name}<TableForm model={name} kind={model.kind ?? (facts ? kindOf(facts) : undefined)} />{/key}
-          <BatchList names={[name, ...model.settings.aliases]} />
+          <BatchList bind:this={batchList} names={[name, ...model.settings.aliases]} />
         {/if}
         {#if model.stored && !isSpeech}<FitSection {model} query={fitQuery} onload={mayLoad ? (device) => act('load', device) : undefined} />{/if}
         <Section title="From a program" hint="any OpenAI client">
@@ -138,6 +139,8 @@
 
 <Confirm bind:this={removal} title="Remove {name}?" confirm="Remove the model" onconfirm={remove}>
   <p>The grid {model?.server ? 'stops its servers and deletes' : 'deletes its copy of the file and'} the model's settings. Running completions finish first.</p>
+  {const batches = $derived(batchList?.unfinished() ?? [])}
+  {#if batches.length > 0}<p><b>Still running: {batches.length === 1 ? 'the batch' : 'the batches'} {batches.join(', ')}.</b> The remaining requests for this model get no answer.</p>{/if}
 </Confirm>
 
 <style>

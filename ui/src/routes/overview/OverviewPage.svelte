@@ -2,6 +2,7 @@
   import { onDestroy } from 'svelte';
 
   import { maintenanceLines } from '#contract/api/words/maintenance-words.ts';
+  import { hasEnded } from '#sdk/client/batches/progress.ts';
 
   import { useMay, useNow, useSession } from '../../app/context.ts';
   import { modelHref } from '../../app/links.ts';
@@ -11,7 +12,7 @@
   import { poll } from '../../live/poll.ts';
   import { isTransient } from '../../live/problem.ts';
   import { reactive } from '../../live/reactive.svelte.ts';
-  import { counted } from '../../parts/format.ts';
+  import { count, counted } from '../../parts/format.ts';
   import Problem from '../../parts/Problem.svelte';
   import Skeleton from '../../parts/Skeleton.svelte';
   import FleetBand from './FleetBand.svelte';
@@ -39,6 +40,9 @@
   const deployments = usePolled(session.http.deployments, () => [], 3 * REFRESH_MS);
   const coordinator = usePolled(session.http.maintenance, () => (may('GET /api/maintenance') ? [] : null), 3 * REFRESH_MS);
   const maintenance = $derived(coordinator.value === null ? [] : maintenanceLines(coordinator.value));
+  const stored = usePolled(session.http.tenantStorage, () => (may('GET /api/storage') ? [undefined, 0] : null), 12 * REFRESH_MS);
+  const latestBatches = usePolled(session.http.batches, () => (may('GET /v1/batches') ? [100] : null), REFRESH_MS);
+  const batches = $derived((latestBatches.value?.data ?? []).filter((batch) => !hasEnded(batch)));
   let missing = $state.raw<GridState['missing']>([]);
   const readiness = poll(session.timing, {
     // Its status is 503 when a dependency is missing, which `session.http` would turn into an error.
@@ -72,13 +76,13 @@
 
   const open = $derived(splitOpenJobs(rows));
   const serving = $derived((models.value ?? []).map(({ name, replicas }) => ({ name, ready: replicas.filter(({ state }) => state === 'ready') })).filter(({ ready }) => ready.length > 0));
-  const items = $derived(attentionItems({ totals, cells, jobs: rows, models: models.value ?? [], deployments: deployments.value ?? [], missing, maintenance, now: now.current }));
+  const items = $derived(attentionItems({ totals, cells, jobs: rows, models: models.value ?? [], deployments: deployments.value ?? [], missing, maintenance, storage: stored.value ?? [], now: now.current }));
 </script>
 
 <div class="page">
   <header class="toolbar">
     <h1 tabindex="-1">Overview</h1>
-    {#if isLoaded}<p class="secondary">{isEmpty ? 'This grid has no devices yet.' : healthSentence(totals, open, items.length)}</p>{/if}
+    {#if isLoaded}<p class="secondary">{isEmpty ? 'This grid has no devices yet.' : healthSentence(totals, open, items.length, batches.length)}</p>{/if}
   </header>
   {#if problem}<Problem {problem} title="The state of the grid could not be read." again={isTransient(problem)} />{/if}
   {#if !isLoaded}
@@ -93,7 +97,10 @@
     {#if !isEmpty}
       <CurrentUsage jobs={open.running} />
       <div class="work">
-        <OpenJobs title="Running" jobs={open.running} empty={serving.length === 0 ? 'No job is running, and no model is loaded.' : null}>
+        <OpenJobs title="Running" jobs={open.running} empty={serving.length + batches.length === 0 ? 'No job is running, and no model is loaded.' : null}>
+          {#each batches as { id, metadata, request_counts: { completed, total } } (id)}
+            <li><a href="/models">{metadata?.['name'] ?? id}</a><span>batch, {count(completed)} of {counted(total, 'request')} answered</span></li>
+          {/each}
           {#each serving as { name, ready } (name)}
             <li><a href={modelHref(name)}>{name}</a><span>model, {counted(ready.length, 'replica')}, {counted(ready.reduce((sum, { active }) => sum + active, 0), 'request')} running</span></li>
           {/each}

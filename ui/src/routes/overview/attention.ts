@@ -5,10 +5,11 @@ import { jobStatus, jobStatusNote, waitedSeconds } from '#contract/api/job-statu
 import type { JobSummary } from '#contract/api/live.ts';
 import type { MaintenanceLine } from '#contract/api/words/maintenance-words.ts';
 import { roughDuration } from '#contract/data/duration-text.ts';
+import type { TenantStorage } from '#contract/data/storage.ts';
 import type { ModelReport } from '#contract/inference/models.ts';
 
 import { deploymentHref, jobHref, modelHref } from '../../app/links.ts';
-import { count, counted } from '../../parts/format.ts';
+import { bytes, count, counted } from '../../parts/format.ts';
 
 /** Something that a person may have to act on. */
 export interface AttentionItem {
@@ -29,6 +30,7 @@ export interface GridState {
   readonly missing: readonly { readonly part: string; readonly message: string }[];
   /** The state of the backup, disk and certificate. Only admins get it. */
   readonly maintenance?: readonly MaintenanceLine[];
+  readonly storage?: readonly Pick<TenantStorage, 'tenant' | 'usedBytes' | 'quotaBytes'>[];
   readonly now: number;
 }
 
@@ -149,6 +151,15 @@ function maintenanceItems({ maintenance = [] }: GridState): AttentionItem[] {
   );
 }
 
+function storageItems({ storage = [] }: GridState): AttentionItem[] {
+  return storage.flatMap(({ tenant, usedBytes, quotaBytes }): AttentionItem[] => {
+    if (quotaBytes === null || usedBytes < quotaBytes) return [];
+    const title = `Tenant ${tenant} has used up its storage quota`;
+    const detail = `It stores ${bytes(usedBytes)} of ${bytes(quotaBytes)}, and cannot upload or start work.`;
+    return [{ key: `storage ${tenant}`, tone: 'bad', title, detail, href: '/settings?tab=storage' }];
+  });
+}
+
 /** Everything that needs attention, errors before warnings. */
 export function attentionItems(grid: GridState): AttentionItem[] {
   const coordinator = grid.missing.map(({ part, message }): AttentionItem => {
@@ -157,6 +168,7 @@ export function attentionItems(grid: GridState): AttentionItem[] {
   const items = [
     ...coordinator,
     ...maintenanceItems(grid),
+    ...storageItems(grid),
     ...deviceItems(grid),
     ...modelItems(grid),
     ...deploymentItems(grid),
@@ -173,8 +185,9 @@ export function splitOpenJobs(jobs: readonly JobSummary[]): { running: JobSummar
   return { running: open.filter(runs), waiting: open.filter((job) => !runs(job)) };
 }
 
-export function healthSentence(totals: FleetTotals, jobs: ReturnType<typeof splitOpenJobs>, attention: number): string {
+export function healthSentence(totals: FleetTotals, jobs: ReturnType<typeof splitOpenJobs>, attention: number, batches = 0): string {
+  const ofModels = batches === 0 ? '' : ` and ${counted(batches, 'batch', 'batches')}`;
   const waiting = jobs.waiting.length === 0 ? '' : `, ${count(jobs.waiting.length)} waiting`;
   const verdict = attention === 0 ? 'Nothing needs attention.' : `${counted(attention, 'thing needs', 'things need')} attention.`;
-  return `${count(totals.connected)} of ${counted(totals.devices, 'device')} connected, ${counted(jobs.running.length, 'job')} running${waiting}. ${verdict}`;
+  return `${count(totals.connected)} of ${counted(totals.devices, 'device')} connected, ${counted(jobs.running.length, 'job')}${ofModels} running${waiting}. ${verdict}`;
 }

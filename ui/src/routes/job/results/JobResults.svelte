@@ -73,6 +73,9 @@
     },
   );
 
+  /** The lines of a longer text would fill the table's first page. */
+  const areShort = (outputs: typeof index.outputs): boolean => outputs.every(({ size }) => size <= 256);
+
   function defaultView(): View {
     const outputs = index.outputs.filter(({ path }) => path !== null);
     if (outputs.length > 1 && outputs.some(({ isPicture }) => isPicture)) return 'pictures';
@@ -80,9 +83,9 @@
     const isSweep = description?.shards.per !== 'file' && description?.shards.per !== 'input';
     // The table of such a job has only its standard output.
     if (summary.hasChanges && outputs.length > 0) return isSweep && outputs.length < index.outputs.length ? 'table' : 'files';
-    if (summary.hasOutputs !== true) return isSweep || description?.kind === 'command' ? 'table' : 'files';
+    if (summary.hasOutputs !== true) return isSweep || (description?.kind === 'command' && areShort(index.outputs)) ? 'table' : 'files';
     // The table reads JSON and CSV files, or a shard's only file.
-    const hasFields = outputs.some(({ name }) => /\.(jsonl?|[ct]sv)$/i.test(name)) || new Set(outputs.map(({ shard }) => shard)).size === outputs.length;
+    const hasFields = outputs.some(({ name }) => /\.(jsonl?|[ct]sv)$/i.test(name)) || (areShort(outputs) && new Set(outputs.map(({ shard }) => shard)).size === outputs.length);
     return isSweep && hasFields ? 'table' : 'files';
   }
 </script>

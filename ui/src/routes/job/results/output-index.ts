@@ -1,6 +1,7 @@
 import type { OutputFile, OutputFilesPage } from '#contract/data/output-files.ts';
 import { MAX_SHARD_REPORTS } from '#contract/api/shard-reports.ts';
 import { attachedStdoutName, stdoutName } from '#contract/jobs/results-layout.ts';
+import { searchText } from '#contract/search-text.ts';
 
 /** The first request is small, so that the view opens at once. */
 const FIRST_SHARDS = 100;
@@ -13,7 +14,7 @@ export interface Output extends OutputFile {
   readonly name: string;
   /** By its name. Only its first bytes decide whether it is shown as one. */
   readonly isPicture: boolean;
-  /** What a search looks at, in lower case. */
+  /** What a search looks at. */
   readonly text: string;
 }
 
@@ -25,9 +26,6 @@ export interface OutputIndex {
   /** The first shard that is not covered; null if all are. */
   readonly next: number | null;
 }
-
-/** macOS decomposes the accents in file names. */
-const folded = (text: string): string => text.normalize().toLowerCase();
 
 export const EMPTY_INDEX: OutputIndex = { outputs: [], unread: [], next: 0 };
 
@@ -44,7 +42,7 @@ export async function extendIndex(
   const added = shards.flatMap(({ shard, input, files }) =>
     files.map((file): Output => {
       const name = file.path ?? (file.part === undefined ? stdoutName(shard, shard === mergeShard) : attachedStdoutName(shard));
-      return { ...file, shard, input, name, isPicture: PICTURE.test(name), text: folded(`${name}\n${input}`) };
+      return { ...file, shard, input, name, isPicture: PICTURE.test(name), text: searchText(`${name}\n${input}`) };
     }),
   );
   const unread = shards.flatMap(({ shard, problem }) => (problem === undefined ? [] : { shard, problem }));
@@ -53,6 +51,6 @@ export async function extendIndex(
 
 /** The outputs that have every word of the search in their name or their shard's input. */
 export function findOutputs({ outputs }: OutputIndex, find: string, onlyPictures: boolean): Output[] {
-  const words = folded(find).split(/\s+/);
+  const words = searchText(find).split(/\s+/);
   return outputs.filter(({ text, isPicture }) => (isPicture || !onlyPictures) && words.every((word) => text.includes(word)));
 }

@@ -4,10 +4,10 @@
   import { param } from '../../../app/query-params.ts';
   import { useQuery } from '../../../app/query.svelte.ts';
   import { counted } from '../../../parts/format.ts';
-  import { isPlottable, nameScale, numberScale } from './chart-scale.ts';
+  import { nameScale, numberScale } from './chart-scale.ts';
 
   /** One numeric column of a sweep's table against another column, with a point for each row. */
-  type Column = ResultTable['columns'][number] & { readonly at: number; readonly numeric: boolean };
+  type Column = ResultTable['columns'][number] & { readonly at: number; readonly numeric: boolean; readonly numberOf: (cell: string) => number };
   const { columns, rows }: { columns: readonly Column[]; rows: readonly (readonly (string | null)[])[] } = $props();
   const query = useQuery({ x: param.text(), y: param.text() });
   const HEIGHT = 240;
@@ -24,9 +24,10 @@
   const x = $derived(choices.x.find(({ name }) => name === query.current.x) ?? parameters.find((column) => column.numeric && varies(column)) ?? parameters.find(varies) ?? parameters[0]);
   const y = $derived(choices.y.find(({ name }) => name === query.current.y) ?? choices.y[0]);
   const cellOf = (row: (typeof rows)[number], column: Column | undefined): string => row[column?.at ?? 0] ?? '';
-  const plotted = $derived(rows.filter((row) => isPlottable(cellOf(row, y)) && (!x?.numeric || isPlottable(cellOf(row, x)))));
-  const across = $derived((x?.numeric ? numberScale : nameScale)(plotted.map((row) => cellOf(row, x))));
-  const up = $derived(numberScale(plotted.map((row) => cellOf(row, y))));
+  const isPlottable = (row: (typeof rows)[number], column: Column | undefined): boolean => Number.isFinite(column?.numberOf(cellOf(row, column)));
+  const plotted = $derived(rows.filter((row) => isPlottable(row, y) && (!x?.numeric || isPlottable(row, x))));
+  const across = $derived((x?.numeric ? numberScale : nameScale)(plotted.map((row) => cellOf(row, x)), x?.numberOf ?? Number));
+  const up = $derived(numberScale(plotted.map((row) => cellOf(row, y)), y?.numberOf ?? Number));
   const left = (position: number): number => Math.round(MARGINS.left + position * (width - MARGINS.left - MARGINS.right));
   const top = (position: number): number => Math.round(MARGINS.top + (1 - position) * (HEIGHT - MARGINS.top - MARGINS.bottom));
   const points = $derived(plotted.map((row) => ({ row, x: left(across.positionOf(cellOf(row, x))), y: top(up.positionOf(cellOf(row, y))) })));

@@ -16,7 +16,7 @@
   import { loaded } from '../loaded.svelte.ts';
   import Pager from '../results/Pager.svelte';
   import ResultChart from './ResultChart.svelte';
-  import { isNumeric, sortRows } from './sort-rows.ts';
+  import { isNumeric, numberReader, sortRows } from './sort-rows.ts';
 
   /** The parameters, outcome and result of every shard, as `corpgrid results --table` writes them. */
   interface Props {
@@ -52,7 +52,7 @@
   const all = $derived(table.value?.rows ?? []);
   const columns = $derived(
     (table.value?.columns ?? [])
-      .map((column, at) => ({ ...column, at, numeric: isNumeric(all, at) }))
+      .map((column, at) => ({ ...column, at, numeric: isNumeric(all, at), numberOf: numberReader(all, at) }))
       .filter(({ kind, at }) => kind !== 'outcome' || all.some((row) => row[at] !== null))
       .sort((a, b) => Number(a.kind === 'outcome') - Number(b.kind === 'outcome')),
   );

@@ -1,5 +1,3 @@
-import { isNumber } from '#contract/csv.ts';
-
 /** An axis of the chart of results. Positions run from 0 to 1. */
 export interface Scale {
   readonly isLogarithmic: boolean;
@@ -9,18 +7,14 @@ export interface Scale {
 
 const MAX_TICKS = 6;
 
-export function isPlottable(cell: string | null | undefined): cell is string {
-  return typeof cell === 'string' && isNumber(cell) && Number.isFinite(Number(cell));
-}
-
 function textOf(value: number): string {
   const rounded = Number(value.toPrecision(12));
   return rounded !== 0 && (Math.abs(rounded) >= 1e6 || Math.abs(rounded) < 1e-4) ? rounded.toExponential() : String(rounded);
 }
 
 /** The axis is logarithmic if half of its distinct values would otherwise crowd into its first tenth, as learning rates do. */
-export function numberScale(cells: readonly string[]): Scale {
-  const values = [...new Set(cells.map(Number))].sort((a, b) => a - b);
+export function numberScale(cells: readonly string[], numberOf: (cell: string) => number): Scale {
+  const values = [...new Set(cells.map(numberOf))].sort((a, b) => a - b);
   const least = values[0] ?? 0;
   const most = values.at(-1) ?? 0;
   const isLogarithmic = least > 0 && most >= 100 * least && values.length > 2 && (values[values.length >> 1] ?? 0) <= most / 10;
@@ -31,11 +25,12 @@ export function numberScale(cells: readonly string[]): Scale {
   const step = isLogarithmic ? Math.ceil(rough) : power * ([1, 2, 5].find((digit) => digit * power >= rough) ?? 10);
   const first = Math.floor(project(least) / step);
   const steps = Math.min(2 * MAX_TICKS, Math.max(1, Math.ceil(project(most) / step) - first));
+  const unit = cells.every((cell) => cell.endsWith('%')) ? '%' : '';
   const valueAt = (n: number): number => (isLogarithmic ? 10 ** ((first + n) * step) : (first + n) * step);
   return {
     isLogarithmic,
-    ticks: Array.from({ length: steps + 1 }, (_, n) => ({ position: n / steps, text: textOf(valueAt(n)) })),
-    positionOf: (cell) => (project(Number(cell)) / step - first) / steps,
+    ticks: Array.from({ length: steps + 1 }, (_, n) => ({ position: n / steps, text: textOf(valueAt(n)) + unit })),
+    positionOf: (cell) => (project(numberOf(cell)) / step - first) / steps,
   };
 }
 

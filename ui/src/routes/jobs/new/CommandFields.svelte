@@ -1,13 +1,11 @@
 <script lang="ts">
   import { type Snippet, untrack } from 'svelte';
 
-  import { placeholdersIn } from '#contract/jobs/placeholders.ts';
-
   import CheckField from '../../../parts/CheckField.svelte';
   import Fold from '../../../parts/Fold.svelte';
   import SelectField from '../../../parts/SelectField.svelte';
   import TextField from '../../../parts/TextField.svelte';
-  import { suggestedPatterns } from './command-files.ts';
+  import { suggestedPatterns, suggestedSource } from './command-files.ts';
   import { fieldOf } from './field-names.ts';
   import { defaultName, emptyForm, type JobForm } from './job-form.ts';
 
@@ -53,7 +51,7 @@
   const csvFiles = $derived(optionsOf(/\.([ct]sv|txt)$/i, initial.csv));
   const jsonlFiles = $derived(optionsOf(/\.(jsonl|ndjson)$/i, initial.jsonl));
   $effect(() => {
-    if (!csvFiles.some(({ value }) => value === form.csv)) form.csv = csvFiles[0]?.value ?? '';
+    if (!csvFiles.some(({ value }) => value === form.csv)) form.csv = (csvFiles.find(({ value }) => /\.[ct]sv$/i.test(value)) ?? csvFiles[0])?.value ?? '';
     if (!jsonlFiles.some(({ value }) => value === form.jsonl)) form.jsonl = jsonlFiles[0]?.value ?? '';
   });
 
@@ -71,8 +69,7 @@
     });
   }
   suggest('each', () => patterns);
-  if (untrack(() => !isRepeated))
-    suggest('source', () => (placeholdersIn(form.script).some((name) => name === 'file' || name === 'stem') ? 'each' : 'single'));
+  if (untrack(() => !isRepeated)) suggest('source', () => suggestedSource(form.script, paths));
 </script>
 
 <div class="row">

@@ -46,7 +46,7 @@
 
   /** Submits a command or a job file, with files from this machine. With `earlier` it starts as that job, and with `replaced` as that schedule. */
   interface Props {
-    earlier: { readonly id: string; readonly spec: JobSpec; readonly description: Partial<Pick<JobDescription, 'notify' | 'files'>> & { shards: { count: number | null } }; readonly bundles: JobFiles['bundles'] } | null;
+    earlier: { readonly id: string; readonly spec: JobSpec; readonly description: Partial<Pick<JobDescription, 'notify' | 'files'>> & { shards: { count: number | null } }; readonly keptResults?: number; readonly bundles: JobFiles['bundles'] } | null;
     replaced?: ScheduleSummary;
     /** Must replace the form with a new one. */
     onclear: () => void;
@@ -55,7 +55,7 @@
   const { earlier, replaced } = untrack(() => ({ ...props }));
   const { key, timing, http } = useSession();
   const router = useRouter();
-  const query = useQuery({ from: param.oneOf(['command', 'file'], 'command'), schedule: param.flag(), less: param.oneOf(['', ...LOWERED_NAMES], '') });
+  const query = useQuery({ from: param.oneOf(['command', 'file'], 'command'), schedule: param.flag(), failed: param.flag(), less: param.oneOf(['', ...LOWERED_NAMES], '') });
   const TABS = [{ value: 'command', text: 'Command' }, { value: 'file', text: 'Job file' }] as const;
   const SELECTIONS = [{ value: 'all', text: 'All' }, { value: 'changed', text: 'Only new and changed ones' }, { value: 'new', text: 'Only new ones' }] as const;
   const MAX_NOTES = 8;
@@ -70,7 +70,7 @@
   const earlierPaths = earlier?.bundles.flatMap(({ entries }) => entries.flatMap(({ type, path }) => (type === 'folder' || path.startsWith('.corpgrid-') ? [] : path))) ?? [];
   const earlierFiles = [earlierPaths.length > 0 && listed(earlierPaths, 3), earlierTable?.placeFiles && `the inputs of ${counted(earlierTable.count, 'shard')}`].filter(Boolean).join('; ');
   const shardsNote = earlier && fixedShardsNote(earlier.spec);
-  let choices = $state({ keepsFiles: true, movesFiles: true, selection: 'all' as Selection });
+  let choices = $state({ keepsFiles: true, movesFiles: true, selection: 'all' as Selection, isRetry: untrack(() => query.current.failed) && Boolean(earlier?.keptResults) });
   /** What the latest packing reported, or why it failed. It stays while the next one runs. */
   let summary = $state.raw<PackSummary | null>(null);
   let obstacle = $state.raw<ProblemJson | null>(null);
@@ -80,7 +80,7 @@
   let schedule = $state<ScheduleRequest>(replaced ? settingsOf(replaced) : { name: '', cron: '0 2 * * *', timeZone: new Intl.DateTimeFormat().resolvedOptions().timeZone, replace: false });
   let scheduleKey = $state('');
   const draft = keepDraft(
-    JSON.stringify(['job', earlier?.id, replaced?.tenant, replaced?.name, untrack(() => [query.current.schedule, query.current.less])]),
+    JSON.stringify(['job', earlier?.id, replaced?.tenant, replaced?.name, untrack(() => [query.current.schedule, query.current.less, query.current.failed])]),
     () => ({ form, choices, files, jobFile, schedule, cancelsEarlier }),
     (kept) => ({ form, choices, files, jobFile, schedule, cancelsEarlier } = kept),
   );
@@ -105,7 +105,7 @@
   /** The checkbox for the moves stays if declining them makes the packing fail. */
   let moves = $state.raw<Comparison['moves']>(new Map());
   /** A CLI line cannot name what is kept from the earlier job. */
-  const hasLine = $derived('jobFile' in request || earlier === null || (form.source !== 'earlier' && !(choices.keepsFiles && (earlierFiles || earlierTable)) && choices.selection === 'all' && moves.size === 0));
+  const hasLine = $derived('jobFile' in request || earlier === null || (!choices.isRetry && form.source !== 'earlier' && !(choices.keepsFiles && (earlierFiles || earlierTable)) && choices.selection === 'all' && moves.size === 0));
   const notes = $derived([...(summary?.warnings ?? []), ...(summary?.leftOut ?? []).map(({ path, reason }) => `${path} ${reason}, so it is left out`)]);
   const submitLabel = $derived(query.current.schedule ? `Save the schedule${notes.length > 0 ? ' anyway' : ''}` : notes.length > 0 ? 'Submit anyway' : 'Submit job');
   const secrets = $derived(summary?.leftOut.flatMap(({ path, reason }) => (reason === REASONS.secret ? path : [])) ?? []);
@@ -136,7 +136,7 @@
     submission = started;
     // The files have a preview before the command is typed.
     const filled = { ...form, script: form.script.trim() || 'true' };
-    const wanted = 'jobFile' in request ? request : earlier === null ? requestOf(filled, files.length > 0) : requestAgain({ ...earlier, ...choices, schedule: replaced }, filled);
+    const wanted = 'jobFile' in request ? request : earlier === null ? requestOf(filled, files.length > 0) : requestAgain({ ...earlier, ...choices, ...(choices.isRetry && { selection: 'all' }), schedule: replaced }, filled);
     const read = isPreview && earlier === null && 'flags' in wanted ? sampleOf(files, wanted.flags.csv ?? wanted.flags.jsonl) : files;
     summary = await started.pack(wanted, read, key, query.current.schedule);
     moves = comparison?.moves ?? new Map();
@@ -230,6 +230,7 @@
       {#each summary?.previews ?? [] as job, n (n)}
         <PreviewBox preview={job} {skipped} hasCommand={'jobFile' in request || form.script.trim() !== ''} showsName={summary?.previews.length !== 1} />
       {/each}
+      {#if isRepeated && choices.isRetry && summary}<p><b>Of these, the shards that have a result and the same input do not run again.</b></p>{/if}
       {#if comparison}<ComparedFiles {comparison} />{/if}
     </section>
   {/if}
@@ -255,7 +256,8 @@
           <CheckField label="Put added files where the job expects them" hint={listed(Array.from(moves, ([from, to]) => `${from} → ${to || 'the working directory'}`), 3)} bind:checked={choices.movesFiles} />
         {/if}
         {#if isRepeated}
-          {#if fileSourceOf(form) || (form.source === 'earlier' && earlierTable?.placeFiles)}<div class="half"><SelectField label="Shards to run" options={SELECTIONS} bind:value={choices.selection} /></div>{/if}
+          {#if earlier?.keptResults}<CheckField label="Run only the shards without a result" hint="The new job keeps {counted(earlier.keptResults, 'result')}, except where a shard’s own input has changed." bind:checked={choices.isRetry} />{/if}
+          {#if !choices.isRetry && (fileSourceOf(form) || (form.source === 'earlier' && earlierTable?.placeFiles))}<div class="half"><SelectField label="Shards to run" options={SELECTIONS} bind:value={choices.selection} /></div>{/if}
           {#if shardsNote && form.source === 'earlier'}<Notice tone="note"><p><Sentence text={shardsNote} /></p></Notice>{/if}
         {/if}
         <CommandFields bind:form paths={choices.keepsFiles ? [...paths, ...earlierPaths] : paths} {earlierShards} {isRepeated} showsLimits={lowered !== null}>{@render whatWillRun()}</CommandFields>

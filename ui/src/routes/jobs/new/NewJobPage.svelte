@@ -3,6 +3,8 @@
   import { jobHref } from '../../../app/links.ts';
   import { param } from '../../../app/query-params.ts';
   import { useQuery } from '../../../app/query.svelte.ts';
+  import { isStopped } from '../../../charts/cell-kinds.ts';
+  import { acceptedOf } from '../../../charts/job-segments.ts';
   import { isTransient } from '../../../live/problem.ts';
   import Problem from '../../../parts/Problem.svelte';
   import ReadState from '../../../parts/ReadState.svelte';
@@ -19,8 +21,8 @@
     () => again || null,
     async () => {
       const id = again;
-      const [spec, description] = await Promise.all([http.jobSpec(id), http.describeJob(id)]);
-      return { id, spec, description, bundles: description.files === null ? [] : (await http.jobFiles(id)).bundles };
+      const [spec, description, { state, counts }] = await Promise.all([http.jobSpec(id), http.describeJob(id), http.job(id)]);
+      return { id, spec, description, keptResults: isStopped(state) ? acceptedOf(counts) : 0, bundles: description.files === null ? [] : (await http.jobFiles(id)).bundles };
     },
   );
   const replaced = loaded(

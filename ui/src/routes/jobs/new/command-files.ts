@@ -1,4 +1,4 @@
-import { fillPlaceholders } from '#contract/jobs/placeholders.ts';
+import { fillPlaceholders, placeholdersIn } from '#contract/jobs/placeholders.ts';
 import { escapeGlob, globMatcher } from '#runtime/files/glob.ts';
 
 /** Guesses from a command's text which files it reads and writes. A guess only fills a field that the user sees, or causes a warning. */
@@ -63,6 +63,18 @@ export function namedInputs(script: string, known: ReadonlySet<string> = new Set
     !/[\s*?[{$]|^\./.test(path) && (isStarted || PROGRAM.test(path) || DATA.test(path));
   const named = words.filter((word) => !written.has(word.path) && (known.has(word.path) || looksLikeFile(word)));
   return [...new Set(named.map(({ path }) => path))];
+}
+
+/** The shards that the command's placeholders call for. One that no other source has stands for a column of an added table. */
+export function suggestedSource(script: string, paths: readonly string[]): 'each' | 'csv' | 'jsonl' | 'single' {
+  // The braces in single quotes may be those of awk or jq.
+  const names = placeholdersIn(
+    script.replaceAll(/'[^']*'/g, (quoted) => (/^'\{\w+\}'$/.test(quoted) && quoted !== "'{print}'" ? quoted : '')),
+  );
+  if (placeholdersIn(script).some((name) => name === 'file' || name === 'stem')) return 'each';
+  if (names.every((name) => ['shard', 'shards', 'index', 'date'].includes(name))) return 'single';
+  if (paths.some((path) => /\.[ct]sv$/i.test(path))) return 'csv';
+  return paths.some((path) => /\.(jsonl|ndjson)$/i.test(path)) ? 'jsonl' : 'single';
 }
 
 /** Patterns that match every visible data file, and no other. Programs, and the files that the command names, stay shared. */

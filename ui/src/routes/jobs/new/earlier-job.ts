@@ -16,6 +16,8 @@ export interface Earlier extends FileOrder {
   /** Set if the job is this schedule's. */
   readonly schedule?: { readonly name: string; readonly tenant: string } | undefined;
   readonly changed: readonly (keyof JobForm)[];
+  /** The new job keeps the results, as with `corpgrid retry --failed --update`. */
+  readonly isRetry?: boolean;
 }
 
 /** Form fields that are converted to the spec together, so a change of one counts as a change of all. */

@@ -110,7 +110,9 @@ export function linesOf(text: string): string[] {
 
 /** The first program of a script, because the name `sh` would not identify the job. */
 export function defaultName(script: string): string {
-  return /^\s*(?:\S*\/)?([\w.+-]{1,60})(?:\s|$)/.exec(script)?.[1] ?? 'job';
+  // Every job of an interpreter would have the same name, so its script or module names the job.
+  const interpreted = /^\s*(?:\S*\/)?(?:python[\d.]*|node|bash|sh|Rscript|julia|perl|ruby)(?: +-[uBOmex]+)* +(?=[\w./]+[\w./+-]*(?:\s|$))/;
+  return /^\s*(?:\S*\/)?([\w.+-]{1,60})(?:\s|$)/.exec(script.replace(interpreted, ''))?.[1] ?? 'job';
 }
 
 /** The words of a command that needs no shell, which Windows lacks; otherwise null. */

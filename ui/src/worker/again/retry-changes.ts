@@ -1,0 +1,35 @@
+import type { RetryChanges } from '#contract/api/retry.ts';
+import type { JobSpec } from '#contract/jobs/job-spec.ts';
+import { GridError } from '#runtime/errors.ts';
+
+import type { Earlier } from '../../routes/jobs/new/earlier-job.ts';
+
+const LIMITS: ReadonlySet<string> = new Set(['memory', 'time', 'cpus']);
+
+/** The request that turns the earlier job into `spec`, as `corpgrid retry --update` sends it. @throws GridError if no retry can */
+export function retryChanges({ spec: before, changed }: Earlier, spec: JobSpec): RetryChanges {
+  const [earlierTable, table] = [before, spec].map(({ shards }) => ('table' in shards ? shards.table : undefined));
+  const isSame = (of: (job: JobSpec) => unknown): boolean => JSON.stringify(of(before)) === JSON.stringify(of(spec));
+  const hasSameSettings = isSame(({ stdin, env = {} }) => [
+    stdin?.sha256,
+    Object.keys(env)
+      .sort()
+      .map((name) => [name, env[name]]),
+  ]);
+  if (!hasSameSettings || table?.count !== earlierTable?.count || changed.some((field) => !LIMITS.has(field))) {
+    const fix = 'undo the other changes, or clear “Run only the shards without a result”';
+    throw new GridError(
+      'BAD_SPEC',
+      'a job that keeps results must have the same shards, command and settings, except for memory, time and cores',
+      { fix },
+    );
+  }
+  const { memoryMiB, timeoutSeconds } = spec.limits;
+  return {
+    bundles: spec.bundles ?? [],
+    fileTimes: spec.fileTimes,
+    table: table?.object.sha256 === earlierTable?.object.sha256 ? undefined : table,
+    limits: { ...(changed.includes('memory') && { memoryMiB }), timeoutSeconds },
+    ...(changed.includes('cpus') && { resources: { cores: spec.resources?.cores ?? 1 } }),
+  };
+}
