@@ -213,7 +213,8 @@ it('previews the deletion of old jobs: not those that stay needed, and only the 
   expect(await store.previewDeletion({ ...which, request: { by: 'ben' } })).toEqual({ jobs: 0, bytes: 0, latest: [] });
   const { usedBytes } = await store.measureStorage('acme', NOW);
   expect(await store.deleteJobs({ ...which, limit: 9 }, NOW)).toEqual([jobId(0), jobId(1)]);
-  expect(preview).toEqual({ jobs: 2, bytes: usedBytes - (await store.measureStorage('acme', NOW)).usedBytes });
+  const latest = [0, 1].map(() => ({ name: 'primes', tenant: 'acme', submittedBy: 'ann' }));
+  expect(preview).toEqual({ jobs: 2, latest, bytes: usedBytes - (await store.measureStorage('acme', NOW)).usedBytes });
 });
 
 it('cancels a statement when its signal is aborted', async () => {
