@@ -90,6 +90,10 @@ export function accessSuite(sceneOf: () => Scene): void {
       const recorded = new Set(events.map(({ action }) => action.replace('socket ', '')).filter((action) => action !== 'corpgrid up'));
       const changing = Object.keys({ ...ROUTES, ...EVENTS }).filter((name) => !UNAUDITED.test(name));
       expect([...recorded].toSorted()).toEqual(changing.toSorted());
+      // An event names a job only to the tenant of that job.
+      const naming = events.filter(({ details }) => Object.values(details['names'] ?? {}).includes('secret-job'));
+      expect(new Set(naming.map(({ tenant }) => tenant))).toEqual(new Set(['secret-tenant']));
+      for (const { details } of naming) Object.assign(details, { names: undefined });
       expect(JSON.stringify(events)).not.toMatch(/(?<!\/notices\/)secret(?!-tenant|s\/:name)|whsec_|cg[tsl]_\w|cg_\w+_\w/);
       expect(events.map(({ keyId }) => keyId)).toContain(keys.viewer?.split('_')[1]);
     });
