@@ -12,7 +12,7 @@ import { retrying } from '../follow.ts';
 import { bytesOf, type GridClient } from '../grid-client.ts';
 import { batchOpener } from './output-batches.ts';
 import { resumingOpener } from './resume-output.ts';
-import { type ResultSource, type SavedResults, saveResults } from './save-results.ts';
+import type { ResultSource, SavedResults } from './save-results.ts';
 import type { OpenOutput } from './shard-output.ts';
 import { saveSourceReceipts } from './source-receipts.ts';
 import type { Staging } from './staging.ts';
@@ -101,6 +101,8 @@ export async function fetchResults(client: GridClient, id: string, folder: strin
     },
   };
   const total = job.counts.provisional + job.counts.sealed;
+  // A run that only prints does not load this.
+  const { saveResults } = await import('./save-results.ts');
   const { outputs, missing, files, relocated, empty, ...rest } = await saveResults(folder, source, {
     signal,
     staging,
