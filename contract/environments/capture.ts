@@ -44,7 +44,7 @@ export const Capture = z.object({
   inputType: z.enum(['pipe', 'file']).optional(),
   /** The size of an unsent file. */
   inputBytes: z.number().int().nonnegative().optional(),
-  /** With `cache`: the hash of the files' times if the command reads them, or of their order for a build tool. */
+  /** For `cache`: the hash of the files' times if the command reads them, or of their order for a build tool. */
   times: ObjectRef.shape.sha256.optional(),
   /** The absolute path of the working directory. */
   workdir: OwnPath,

@@ -45,10 +45,12 @@ describe('a grid of current agents', () => {
     expect(await read()).toBe('new');
   });
 
-  it('uploads no file again for other times, and reuses the result with --cache', async () => {
+  it('uploads no file again for other times in the same order, and reuses the result with --cache', async () => {
     const { folder, corpgrid } = await staleFolder({ other: 'job' });
+    // make lists the project, so its first download is a change.
+    await corpgrid('run', ...MAKE);
     const first = JSON.parse((await corpgrid('run', '--json', ...MAKE)).stdout) as JobSummary;
-    await utimes(path.join(folder, 'data.txt'), 1, 1);
+    await utimes(path.join(folder, 'report.txt'), 1, 1);
     const second = await corpgrid('run', '--json', '--out', 'results', '--cache', ...MAKE);
     expect(second.stderr).toContain('already on the grid');
     expect(JSON.parse(second.stdout)).toMatchObject({ module: first.module, reused: 1 });

@@ -82,7 +82,7 @@ export interface CapturedTrees {
 }
 
 /** Divides what the job lacks of the selection into the trees of two bundles, and adds their times. */
-export function treesOf({ packing, workdir, view, sent }: CaptureBase, tree: SystemTree): CapturedTrees {
+export function treesOf({ packing, spec, workdir, view, sent }: CaptureBase, tree: SystemTree): CapturedTrees {
   const hasOwnPaths = view.workdir === workdir;
   const trees = { project: { files: [], others: [] }, root: { files: [], others: [] } } as CapturedTrees;
   const parents = new Set<string>();
@@ -98,7 +98,9 @@ export function treesOf({ packing, workdir, view, sent }: CaptureBase, tree: Sys
     )
       return undefined;
     const name = inProject ?? CAPTURED_ROOT + location;
-    packing.times.set(name, mtimeMs);
+    // Unrelated programs change the times of these folders, and with them the key of a cached command that reads times.
+    const isShared = location === '/tmp' || pathBelow(location, workdir) !== null;
+    if (spec.cache !== true || !isShared) packing.times.set(name, mtimeMs);
     return { tree: inProject === null ? trees.root : trees.project, path: name };
   }
 

@@ -174,7 +174,7 @@ export class Packing {
   readonly times = new Map<string, number>();
   /** A part of the command or its scripts that appears to depend on the times of files. */
   timeReader: string | undefined;
-  /** For a cached job that starts a build tool. */
+  /** For a job that starts a build tool. */
   timeOrder: TimeOrder | undefined;
   /** Wall clock, ms: before any file was looked at. */
   readonly startedAt = Date.now();

@@ -69,9 +69,12 @@ export class TimeOrder {
   }
 }
 
-/** `cache` compares no times, so those of a command that reads them go into its settings. Call it after all files are packed. */
+/**
+ * `cache` compares no times, so those of a command that reads them go into its settings. A build tool has their order there in any job, whose
+ * results a later one may reuse. Call it after all files are packed.
+ */
 export function withTimes({ timeReader, timeOrder }: Packing, { cache, env }: Partial<JobSpec>, times?: ObjectRef): JobSpec['env'] {
   const view = localViewIn(env);
-  if (cache !== true || timeReader === undefined || times === undefined || view === undefined) return env;
+  if ((cache !== true && timeOrder === undefined) || timeReader === undefined || times === undefined || view === undefined) return env;
   return { ...env, ...captureVariable({ ...view, times: timeOrder?.ofJob ?? times.sha256 }) };
 }
