@@ -248,7 +248,7 @@ async function packWork(given: JobFile, { folder, id, idOf, overrides, options, 
     const source = await findShards(packing, job, { root: overrides.root, outputsOf: (name) => idOf(name, 'shards.outputsOf') });
     const bundles = options.withEarlier ? [] : await packBundles(packing, capture?.work ?? job, source.files);
     bundles.push(...(environment?.bundles ?? []));
-    if (takesFileTimes(job) && startsBuildTool(job)) packing.timeOrder = new TimeOrder(packing, source.files);
+    if (takesFileTimes(job) && startsBuildTool(job)) packing.timeOrder = new TimeOrder(packing.treeFiles, source.files);
     const { shards, fields, shardFiles = source.files } = await source.pack();
     if (options.withEarlier === undefined) checkPlaceholders(packing, job, shards, fields);
     const stdin = await packStdin(packing, job);

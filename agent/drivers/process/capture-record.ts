@@ -1,7 +1,6 @@
 import { existsSync } from 'node:fs';
 import { posix as path } from 'node:path';
 
-import { InputFolder } from '#agent/attempt/input-tree.ts';
 import type { CommandChecks, Observed } from '#agent/sandbox/process-tree.ts';
 import {
   MAX_OBSERVATIONS,
@@ -112,6 +111,7 @@ class GivenFiles {
   readonly #workdir: string;
   /** The folders that the sandbox creates. */
   readonly #own: readonly string[];
+  #standIns: ReadonlySet<string> | undefined;
 
   constructor(borrowed: BorrowedSandbox, { work, home }: Places) {
     this.#borrowed = borrowed;
@@ -130,10 +130,11 @@ class GivenFiles {
     return entry !== undefined && (entry.kind !== 'file' || entry.path.includes('/'));
   }
 
-  isSentFolder(location: string): boolean {
-    const { work = [], standIns = [] } = this.#borrowed.captured ?? {};
+  /** Whether the user's disk keeps this path although a result does not have its deletion. */
+  isUnsent(location: string): boolean {
     const name = restIn(this.#workdir, location)?.slice(1);
-    return name !== undefined && InputFolder.rootOf(work.filter((layer) => !standIns.includes(layer))).at(name) !== undefined;
+    this.#standIns ??= new Set(this.#borrowed.captured?.standIns[0]?.entries.map((entry) => entry.path));
+    return name === undefined || this.#standIns.has(name);
   }
 
   listingOf(folder: string): Observation {
@@ -207,7 +208,7 @@ export function checkedObservations(
     folders.flatMap((folder) => (complete.has(ofUser(folder)) || !given.has(folder) ? [] : [given.listingOf(folder)]));
   const standIns = ['unsent', 'deleted', 'overwritten'].flatMap((kind) =>
     subjectsOf(kind)
-      .filter((subject) => !given.isSentFolder(subject))
+      .filter((subject) => kind !== 'deleted' || given.isUnsent(subject))
       .slice(0, MAX_STAND_INS)
       .map((subject): Observation => (kind === 'overwritten' ? ['deleted', subject, kind] : [kind, subject, ''])),
   );

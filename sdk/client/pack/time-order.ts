@@ -5,8 +5,6 @@ import { sha256Of } from '#runtime/files/file-platform.ts';
 import { comparePaths } from '#runtime/files/relative-path.ts';
 
 import type { FoundFile } from './found-file.ts';
-import type { Packing } from './packing.ts';
-import type { ShardItem } from './shard-folders.ts';
 
 /**
  * A build tool only compares the times of files, so `cache` needs no more than their order. Files that were written without a pause, as by
@@ -16,6 +14,7 @@ import type { ShardItem } from './shard-folders.ts';
 const PAUSE_MS = 100;
 
 type Timed = Pick<FoundFile, 'path' | 'modifiedMs'>;
+type Trees = readonly (readonly Timed[])[];
 
 /** The last time before each pause, from the earliest. */
 function endsOf(files: readonly Timed[]): number[] {
@@ -34,20 +33,20 @@ function countBelow(sorted: readonly number[], limit: number): number {
 }
 
 export class TimeOrder {
-  readonly #packing: Packing;
+  readonly #trees: Trees;
   readonly #own: readonly Timed[];
   readonly #shared: readonly Timed[];
   readonly #sharedEnds: readonly number[];
-  readonly #trees: number;
+  readonly #firstCaptured: number;
 
-  /** Call it after the job's bundles are packed. */
-  constructor(packing: Packing, items: readonly ShardItem[]) {
+  /** Call it after the job's bundles are packed. Captured files join `trees` later. */
+  constructor(trees: Trees, items: readonly (Timed & { readonly tree?: { readonly files: readonly Timed[] } })[]) {
     const ownTrees = new Set<unknown>(items.map(({ tree }) => tree?.files));
-    this.#packing = packing;
+    this.#trees = trees;
     this.#own = items.flatMap((item) => item.tree?.files ?? item);
-    this.#shared = packing.treeFiles.filter((files) => !ownTrees.has(files)).flat();
+    this.#shared = trees.filter((files) => !ownTrees.has(files)).flat();
     this.#sharedEnds = endsOf(this.#shared);
-    this.#trees = packing.treeFiles.length;
+    this.#firstCaptured = trees.length;
   }
 
   /** The hash of the order of these files among themselves, and among the shared ones. */
@@ -61,8 +60,8 @@ export class TimeOrder {
 
   /** The shards' rows do not place their files among the captured ones of the project. */
   get ofJob(): string {
-    const captured = this.#packing.treeFiles
-      .slice(this.#trees)
+    const captured = this.#trees
+      .slice(this.#firstCaptured)
       .flat()
       .filter(({ path }) => !path.startsWith(`${CAPTURED_ROOT}/`));
     return this.of([...this.#shared, ...captured, ...(captured.length === 0 ? [] : this.#own)]);
@@ -73,7 +72,11 @@ export class TimeOrder {
  * `cache` compares no times, so those of a command that reads them go into its settings. A build tool has their order there in any job, whose
  * results a later one may reuse. Call it after all files are packed.
  */
-export function withTimes({ timeReader, timeOrder }: Packing, { cache, env }: Partial<JobSpec>, times?: ObjectRef): JobSpec['env'] {
+export function withTimes(
+  { timeReader, timeOrder }: { readonly timeReader?: string | undefined; readonly timeOrder?: TimeOrder | undefined },
+  { cache, env }: Partial<JobSpec>,
+  times?: ObjectRef,
+): JobSpec['env'] {
   const view = localViewIn(env);
   if ((cache !== true && timeOrder === undefined) || timeReader === undefined || times === undefined || view === undefined) return env;
   return { ...env, ...captureVariable({ ...view, times: timeOrder?.ofJob ?? times.sha256 }) };
