@@ -14,7 +14,7 @@ import { remoteFile } from './remote-file.ts';
 import { type ConversionWorkspace, type InspectedModel, inspectSafetensors, type SafetensorsRepository } from './safetensors-pull.ts';
 import { noModel } from './quantizations.ts';
 
-/** Chooses between ONNX Runtime and llama.cpp for a repository (decision 0103). */
+/** Chooses between ONNX Runtime and llama.cpp for a repository (decision 0038). */
 
 export interface ChoiceInputs extends Pick<PullModel, 'sha256' | 'contextSize'> {
   readonly machines: () => Promise<readonly ServingMachine[]>;

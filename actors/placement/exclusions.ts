@@ -3,7 +3,7 @@ import type { Exclusion } from './placement.protocol.ts';
 /** An exclusion expires after this time unless its JobActor repeats it, so that a lost message has no lasting effect. */
 const VALID_MS = 30_000;
 
-/** The machines that each job avoids because its attempts have failed there (decision 0095). */
+/** The machines that each job avoids because its attempts have failed there (decision 0091). */
 export class Exclusions {
   /** `pardoned` has the end of each pause that an admin has lifted. A further failure starts another pause. */
   readonly #ofJobs = new Map<string, Exclusion & { readonly receivedAt: number; readonly pardoned: Map<string, number> }>();

@@ -41,7 +41,7 @@ export const workerOwnerOf = ({ job, process }: AttemptSpec): string => process?
 const gpusOf = ({ gpus = [] }: AttemptSpec): number[] => gpus.map(({ index }) => index);
 
 /**
- * Keeps the persistent workers of this machine between their shards (decision 0057). Placement counts an idle worker's resources as free,
+ * Keeps the persistent workers of this machine between their shards (decision 0076). Placement counts an idle worker's resources as free,
  * and this class makes that true: before an attempt starts, idle workers end until the others and the running attempts fit the machine.
  */
 export class WorkerSeats {

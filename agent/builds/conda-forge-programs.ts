@@ -11,7 +11,7 @@ import { type CondaSources, mirrorOfCondaForge, readCondaSources } from './sourc
 import { builderMachine, type BuilderMachine } from './sources/settings.ts';
 
 /**
- * Installs programs from conda-forge, also on a machine without any conda client (decision 0024). There pip installs py-rattler, the conda
+ * Installs programs from conda-forge, also on a machine without any conda client (decision 0036). There pip installs py-rattler, the conda
  * project's library, into a temporary folder, and that installs micromamba. pip checks the pinned hashes, and py-rattler those of the channel.
  */
 

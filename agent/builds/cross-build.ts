@@ -10,7 +10,7 @@ import { type BuildWorkspace, HOST_PATH, SCRATCH_PATH } from './build-workspace.
 import { installConda, solveConda } from './conda.ts';
 
 /**
- * Builds for another platform than the builder's, from binary packages (decision 0083). No program of the environment runs: micromamba only
+ * Builds for another platform than the builder's, from binary packages (decision 0049). No program of the environment runs: micromamba only
  * extracts the conda packages, uv and npm run on a Python and a Node for the builder, and cross-build.py does the rest.
  */
 

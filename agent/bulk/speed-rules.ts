@@ -2,7 +2,7 @@ import type { AttemptSpec } from '#contract/agent/agent-link.ts';
 import { forbidsOwnerAny } from '#contract/agent/machine-limits.ts';
 import { isMeteredOut, isWantedBack, type Vitals } from '#contract/agent/vitals.ts';
 
-/** How fast the agent may transfer, hash and unpack each kind of data (decision 0092). A limit of the bandwidth applies in addition. */
+/** How fast the agent may transfer, hash and unpack each kind of data (decision 0079). A limit of the bandwidth applies in addition. */
 
 export type Speed = 'full' | 'slow' | 'waiting';
 /** @param isWatched whether the agent monitors the presence of the machine's user. The vitals do not show that during a pause. */

@@ -58,7 +58,7 @@ interface RecordedStats extends Pick<Stats, 'ino' | 'size' | 'mode' | 'nlink' | 
 
 let lastId = 0;
 
-/** The attributes of a verified file or tree, by which later damage is noticed without reading it (decision 0099). */
+/** The attributes of a verified file or tree, by which later damage is noticed without reading it (decision 0079). */
 export class FileSnapshot {
   /** Files that are fetched again get a snapshot with a new id. */
   readonly id = (lastId += 1);

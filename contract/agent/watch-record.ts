@@ -1,7 +1,7 @@
 import { z } from 'zod';
 
 /**
- * What a sandbox observed of a command (decision 0093). It is not signed, and its machine may lie, so it may only cause a message, mark
+ * What a sandbox observed of a command (decision 0113). It is not signed, and its machine may lie, so it may only cause a message, mark
  * a captured shard, and choose the shard of a trial.
  *
  * A path is relative if it is in the working directory, which is `.`. It starts with `~` if it is in the home folder, which is also /tmp.

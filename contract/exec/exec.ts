@@ -4,7 +4,7 @@ import { LogStream } from '../agent/attempt-report.ts';
 import { Fence, MAX_SHARDS, Sha256 } from '../primitives.ts';
 import { Ports } from './publish.ts';
 
-/** A command in the sandbox of a running shard (decision 0087): its requests in the API, and their messages on the agent link. */
+/** A command in the sandbox of a running shard (decision 0105): its requests in the API, and their messages on the agent link. */
 
 export const MAX_INPUT_BYTES = 65_536;
 /** How long a request within a session (an `ExecStep`) waits before it returns `pending`. */

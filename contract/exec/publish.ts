@@ -2,7 +2,7 @@ import { z } from 'zod';
 
 import { Bytes, MAX_SHARDS, Sha256 } from '../primitives.ts';
 
-/** Ports of a running shard that a client reaches through a tunnel (decision 0104). */
+/** Ports of a running shard that a client reaches through a tunnel (decision 0105). */
 
 const MAX_PORTS = 16;
 export const Ports = z

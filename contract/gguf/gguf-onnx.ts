@@ -2,7 +2,7 @@ import type { GgufFrame } from './gguf-frame.ts';
 
 /**
  * An encoder for ONNX Runtime is stored as a GGUF file of this architecture. Its two tensors hold the bytes of the repository's graph and
- * tokenizer, so the file's hash also fixes its engine (decision 0103).
+ * tokenizer, so the file's hash also fixes its engine (decision 0038).
  */
 export const ONNX = 'onnx';
 

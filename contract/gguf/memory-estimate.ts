@@ -2,7 +2,7 @@ import type { GgufHeader } from './gguf-header.ts';
 import { ONNX, ONNX_BATCH_TOKENS } from './gguf-onnx.ts';
 import type { LayerLayout, ModelLayout } from './model-layout.ts';
 
-/** What llama.cpp allocates for a model, computed from its header without the engine (decision 0039). */
+/** What llama.cpp allocates for a model, computed from its header without the engine (decision 0023). */
 
 export const KV_CACHE_TYPES = ['f16', 'q8_0', 'q4_0'] as const;
 export type KvCacheType = (typeof KV_CACHE_TYPES)[number];

@@ -4,7 +4,7 @@ import { MIB, ObjectRef } from '../primitives.ts';
 
 /**
  * The modification times of the files and folders that a job was submitted with. They are an object of their own, so that the hashes of
- * bundles and packs depend only on contents. It is a file set whose one file lists them as JSON (decision 0067).
+ * bundles and packs depend only on contents. It is a file set whose one file lists them as JSON (decision 0035).
  */
 
 export const FILE_TIMES_NAME = 'times.json';

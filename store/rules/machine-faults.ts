@@ -1,6 +1,6 @@
 import type { AttemptRow, DoubtState } from '../rows.ts';
 
-/** A failure that its machine may have caused (doubted) or did cause (overruled); see decision 0095. `at` is the attempt's end. */
+/** A failure that its machine may have caused (doubted) or did cause (overruled); see decision 0091. `at` is the attempt's end. */
 export interface DisputedFailure extends Pick<AttemptRow, 'fence' | 'index' | 'device' | 'failure'> {
   readonly doubt: DoubtState;
   readonly reason: string;

@@ -8,7 +8,7 @@ import type { Interruptions } from '../rows.ts';
 
 /**
  * How much time an attempt counts for. Both stores apply these rules in the transaction that ends the attempt, so it counts exactly once
- * (decision 0066). An attempt is counted when it leaves the state `leased`. If it was counted as lost and then has a `Result`, the loss is
+ * (decision 0082). An attempt is counted when it leaves the state `leased`. If it was counted as lost and then has a `Result`, the loss is
  * reversed, and likewise when it is adopted (leased again, because its disconnected device has returned with it). Suspended time counts as
  * neither used nor lost.
  */

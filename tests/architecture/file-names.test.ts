@@ -12,7 +12,6 @@ const ABOUT_SESSIONS = [
   'agent/sessions/',
   'bin/commands/jobs/run/run-session.ts',
   'contract/exec/session.ts',
-  'docs/decisions/0105-sessions.md',
   'docs/jobs/sessions.md',
   'docs/reference/sessions.md',
   'sdk/client/sessions/',

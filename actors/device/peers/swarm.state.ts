@@ -1,5 +1,5 @@
 /**
- * The devices of one site that fetch or have one object, and who reads from whom (decision 0080).
+ * The devices of one site that fetch or have one object, and who reads from whom (decision 0079).
  *
  *   (a report) ──▶ fetching ──▶ complete
  *   any state ──dropped, or its session ends──▶ gone; its receivers move to its own source

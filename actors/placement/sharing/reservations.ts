@@ -163,7 +163,7 @@ export class Reservations {
     return fits(viewWithout(withoutModels(node), [], this.#runningOn(node)), lender);
   }
 
-  /** Whether the job comes before the lender. GPUs cannot be borrowed, so a reservation of several has its own rules (decision 0096). */
+  /** Whether the job comes before the lender. GPUs cannot be borrowed, so a reservation of several has its own rules (decision 0091). */
   #comesBefore(node: FleetNode, lender: Lender, job: PlaceableJob): boolean {
     const precedes = precedence(this.#shares, lender.job, job) > 0;
     const differsInPriority = job.tenant === lender.job.tenant && job.priority !== lender.job.priority;

@@ -9,7 +9,7 @@ import { isOwedOne, isRequested, precedence } from './line.ts';
 import { precedesOwnWork } from './sessions.ts';
 import { type Shares, type ShareUsage, usageOf } from './shares.ts';
 
-/** Who may take room from whom (decision 0096). `holder` is the job that has the room, and `lost` is all that its party would lose. */
+/** Who may take room from whom (decision 0091). `holder` is the job that has the room, and `lost` is all that its party would lose. */
 
 /** Why the job's attempts on this machine are never interrupted for other work; null if they may be. */
 export function interruptionBar(node: FleetNode, demand: Demand, use: RoomUse = 'job'): Obstacle | null {

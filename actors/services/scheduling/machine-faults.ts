@@ -3,7 +3,7 @@ import type { Ruling } from '#store/changes.ts';
 import { HOUR_MS, MINUTE_MS } from './estimates.ts';
 
 /**
- * Decides whether a machine or the program has caused a failure (decision 0095). A failure is doubted if its machine has failed more
+ * Decides whether a machine or the program has caused a failure (decision 0091). A failure is doubted if its machine has failed more
  * often in a row than is tolerated (`onlyFails`).
  *
  *   doubted ──check──▶ doubted      a witness gets the shard: another machine, which does not keep failing

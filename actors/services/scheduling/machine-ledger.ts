@@ -39,7 +39,7 @@ export interface AwaitedLoad {
 
 /**
  * The claims on one machine, and their sums. A session's DeviceActor and the PlacementActor of its process share this object (decision
- * 0097). Placement writes the claims of shards, and the DeviceActor everything else.
+ * 0091). Placement writes the claims of shards, and the DeviceActor everything else.
  */
 export interface MachineLedger {
   readonly shards: Set<ResourceClaim>;

@@ -63,7 +63,7 @@ async function setAttributes(layer: Layer, owner: number | undefined): Promise<v
 
 const USE_COPIES = 'To get copies, add --env GRID_INPUTS=copies';
 
-/** For the cases in which an overlay does not behave as a local folder does (decision 0089). */
+/** For the cases in which an overlay does not behave as a local folder does (decision 0113). */
 export const OVERLAY_WARNINGS = {
   staleFolder: `warning: a process was in an input folder when the command renamed it, and then saw it as empty, because large inputs are an overlay. ${USE_COPIES}`,
   interrupted: `warning: a signal may have interrupted a rename or a link, because large inputs are an overlay. ${USE_COPIES}`,

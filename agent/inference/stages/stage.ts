@@ -10,7 +10,7 @@ import { type StageProcess, startStageProcess } from './stage-process.ts';
 import type { RouteFailure } from './stage-protocol.ts';
 
 /**
- * One stage of a split model on this machine (decision 0051). The stages form a ring: the head, which has the last layers, turns tokens
+ * One stage of a split model on this machine (decision 0038). The stages form a ring: the head, which has the last layers, turns tokens
  * into rows and sends them to the first stage, and each stage sends its results to the next. A route is one period in which the ring is
  * unchanged and loses no frame.
  */

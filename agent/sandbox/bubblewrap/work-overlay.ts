@@ -6,7 +6,7 @@ import { lowerPriority } from '#runtime/os/priority.ts';
 
 const SCRIPT = readFileSync(new URL('work-overlay.pl', import.meta.url), 'utf8');
 
-/** The overlay on the /work of one sandbox (decision 0089). work-overlay.pl mounts it. */
+/** The overlay on the /work of one sandbox (decision 0113). work-overlay.pl mounts it. */
 export class WorkOverlay {
   readonly #mounter: ChildProcessWithoutNullStreams;
   /** Resolves when the mounting process has ended, to the reason. */

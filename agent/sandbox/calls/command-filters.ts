@@ -24,7 +24,7 @@ import {
   type Rule,
 } from './filter-program.ts';
 
-/** The seccomp filters of commands, and the handler of listener.pl for each call that they pass to the supervisor (decision 0093). */
+/** The seccomp filters of commands, and the handler of listener.pl for each call that they pass to the supervisor (decision 0113). */
 
 interface Handled {
   readonly rule: Rule;

@@ -26,7 +26,7 @@ const GENERATED = /^\/(usr\/(lib|libexec|share)\/|opt\/|var\/lib\/(texmf|ghostsc
 /** Where the installation of a package creates links that choose among installed files, such as alternatives and font settings. */
 const LINKED = /^\/(usr\/(?!local\b)|etc\/(?!alternatives\b|systemd\b|rc.\.d\b))/;
 
-/** Collects the files that installed programs need (decision 0094). */
+/** Collects the files that installed programs need (decision 0049). */
 export class ProgramFiles {
   readonly packages = new Set<DebianPackage>();
   /** The folders that are sent whole, and the programs that have neither such a folder nor a package. */

@@ -109,7 +109,7 @@ export interface Tables {
   readonly owners: Map<number, NodeIncarnation>;
   /** Coordinators, by their ids. */
   readonly nodes: Map<string, MemoryNode>;
-  /** The last fence issued. It is not rolled back, because a coordinator skips the numbers that it has issued (decision 0030). */
+  /** The last fence issued. It is not rolled back, because a coordinator skips the numbers that it has issued (decision 0098). */
   fences: number;
   /** The last shard id issued. */
   shardIds: number;

@@ -1,4 +1,4 @@
-"""Lets a program use an environment that the grid has built for another one, and send further packages as files (decision 0071)."""
+"""Lets a program use an environment that the grid has built for another one, and send further packages as files (decision 0072)."""
 
 from __future__ import annotations
 
