@@ -16,19 +16,21 @@ const MARKS = Object.entries({
   'Its test needs a virtual machine.': ['qemu', 'debian-guest'],
 });
 
-const promises = readFileSync(path.join(ROOT, 'GUARANTEES.md'), 'utf8');
+const invariants = readFileSync(path.join(ROOT, 'GUARANTEES.md'), 'utf8');
 const citations = readFileSync(path.join(ROOT, 'tests/guarantees.md'), 'utf8');
 
-/** In the index, a list item has the name of a guarantee; the items nested in it name its tests. */
-const guarantees = [...citations.matchAll(/^- (.+)((?:\n +.+)*)/gm)].map(([, text, nested = '']) => ({
+/** In the index, a list item is a guarantee; the items nested in it name its tests. */
+const guarantees = [...citations.matchAll(/^- (.+)((?:\n +.+)*)/gm)].map(([, text = '', nested = '']) => ({
   text,
   tests: nested.split('\n').slice(1),
 }));
 
-describe('GUARANTEES.md', () => {
-  it('starts each promise with a unique name in bold, and tests/guarantees.md lists the same names', () => {
-    const names = Array.from(promises.matchAll(/^- (?:\*\*(.+?)\.\*\* )?.+/gm), ([line, name]) => name ?? line);
-    expect(guarantees.map(({ text }) => text)).toEqual(names);
+describe('tests/guarantees.md', () => {
+  it('names the invariants of GUARANTEES.md, and states every other promise after a unique name in bold', () => {
+    const unstated = guarantees.flatMap(({ text }) => (/^\*\*.+?\.\*\* \S/.test(text) ? [] : text));
+    const stated = Array.from(invariants.matchAll(/^- (\*\*.+?\.\*\*)?/gm), ([, name]) => name);
+    expect(unstated).toEqual(stated);
+    const names = guarantees.map(({ text }) => text.split('**')[1]);
     expect(names).toEqual([...new Set(names)]);
   });
 
@@ -42,11 +44,9 @@ describe('GUARANTEES.md', () => {
     const suites = new Set(citations.match(/tests\/\S+\.(contract|suite)\.ts/g));
     const isImported = (file: string): boolean => filesMatching([new RegExp(`/${path.basename(file)}'`)], quick).length > 0;
     const running = new Set([...quick, ...[...suites].filter(isImported)]);
-    const items = promises.split('\n- ');
     const unmet = guarantees.filter(({ text, tests }) => {
       const files = tests.map((line) => NAMED_TEST.exec(line)?.[1] ?? '');
-      const promise = items.find((item) => item.startsWith(`**${text}.**`));
-      const [, tools] = MARKS.find(([mark]) => promise?.includes(mark)) ?? [];
+      const [, tools] = MARKS.find(([mark]) => text.includes(mark)) ?? [];
       const hasQuickTest = files.some((file) => file.endsWith('.py') || running.has(file));
       return tools === undefined ? !hasQuickTest : hasQuickTest || !toolsFor(files).some(({ name }) => tools.includes(name));
     });
