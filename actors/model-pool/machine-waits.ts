@@ -17,7 +17,14 @@ const OVERFLOW_MS = 10_000;
 const REFUSAL_REPORT_WINDOW_MS = 60_000;
 const MAX_RECORDED_REFUSALS = 4_096;
 
-/** The requests for which no machine has the model or can load it now. */
+/**
+ * The requests for which no machine has the model or can load it now. Such a request waits for memory, for a machine to cool down, or for
+ * a machine's user. These fields say what it waits for:
+ *
+ *   `claimant` of a replica   the work that its load is for: a request, or a batch, which displaces less
+ *   `hold` of a replica       what occupies its memory: `turn` is another model that will be unloaded soon, and `other` anything else
+ *   `bar` of a device         the limit of its user that forbids loading a model now, such as `--metered`
+ */
 export class MachineWaits {
   readonly #parts: PoolParts;
   readonly #refused: { readonly scope: RequestScope; readonly at: number }[] = [];
@@ -52,7 +59,7 @@ export class MachineWaits {
     const urgency = { claimant: claimantOf(request), waits: true };
     for (const entry of waiting) if (entry.claimant === 'batch' && !canWait(request)) replicas.load(entry, urgency);
     if (waiting.some(({ loadingAt }) => context.clock.now() - loadingAt < NEXT_MACHINE_MS)) return;
-    // `hold` is what occupies the memory. Another model's residency (`turn`) ends soon, so such a machine comes first.
+    // A machine whose other model will be unloaded soon comes first.
     const rank = ({ hold, avoided }: ReplicaEntry): number => (hold === 'turn' ? 0 : 2) + Number(avoided);
     const [next] = lackingMemory.filter(({ state }) => state === 'failed').sort((a, b) => rank(a) - rank(b));
     if (next !== undefined) replicas.load(next, urgency);

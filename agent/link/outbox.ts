@@ -63,6 +63,18 @@ export interface ResultOutbox {
   close(): void;
 }
 
+/** How far a vote of the journal has come. */
+interface VoteProgress {
+  /** When it was last offered or sent in this session. With null, it is sent as soon as the link accepts it. */
+  sentAt: number | null;
+  /** How many of its files the grid has. */
+  storedFiles: number;
+  /** The URL of its last upload was refused. */
+  hadRefusedUrl: boolean;
+  /** Its batch has failed, so it is uploaded alone: one damaged file must not cost the others. */
+  isUnbatched: boolean;
+}
+
 /**
  * in the journal ──(each object too large for its vote: offered ──▶ uploading ──▶ stored)──▶ sent ──▶ settled
  *
@@ -70,26 +82,27 @@ export interface ResultOutbox {
  */
 export function createOutbox(options: OutboxOptions): ResultOutbox {
   const { journal, log, now, after, pipe, send, isConnected, upload, refused, outgoing = (vote) => vote } = options;
-  /** When each vote was offered or sent in this session. The others are sent as soon as the link accepts them. */
-  const sentAt = new Map<string, number>();
+  /** By `fenceText`. A vote without an entry has made no progress yet. */
+  const progress = new Map<string, VoteProgress>();
+  /** The uploads in progress, by `fenceText`. The votes of a batch share one. */
   const uploads = new Map<string, AbortController>();
-  /** How many of each vote's files the grid has. */
-  const stored = new Map<string, number>();
-  /** Outputs whose last upload URL was refused. */
-  const withRefusedUrl = new Set<string>();
-  /** Outputs whose batch has failed. One damaged file must not cost the others. */
-  const unbatched = new Set<string>();
   /** How many votes of each incomplete batch are in the journal, by signature. */
   const arrived = new Map<string, number>();
   let batchTimer: Timer | null = null;
   let recalling: Promise<unknown> | null = null;
 
-  const nextUpload = (fence: Fence): WaitingOutput | undefined => journal.filesOf(fence)[stored.get(fenceText(fence)) ?? 0];
+  const nextUpload = (fence: Fence): WaitingOutput | undefined => journal.filesOf(fence)[progress.get(fenceText(fence))?.storedFiles ?? 0];
   const needsUpload = (fence: Fence): boolean => nextUpload(fence) !== undefined;
 
+  function progressOf(key: string): VoteProgress {
+    const known = progress.get(key) ?? { sentAt: null, storedFiles: 0, hadRefusedUrl: false, isUnbatched: false };
+    progress.set(key, known);
+    return known;
+  }
+
   function isDue({ fence }: VoteMessage): boolean {
-    const at = sentAt.get(fenceText(fence));
-    return !uploads.has(fenceText(fence)) && (at === undefined || now() - at >= RESEND_MS);
+    const at = progress.get(fenceText(fence))?.sentAt ?? null;
+    return !uploads.has(fenceText(fence)) && (at === null || now() - at >= RESEND_MS);
   }
 
   function sendDue(): void {
@@ -99,21 +112,25 @@ export function createOutbox(options: OutboxOptions): ResultOutbox {
       return next === undefined ? [] : { job, shard, fence, output: next.output };
     });
     const votes = due.filter(({ fence }) => !needsUpload(fence)).map(outgoing);
-    const offers = offersOf(awaitingUpload, ({ fence }) => !unbatched.has(fenceText(fence)));
+    const offers = offersOf(awaitingUpload, ({ fence }) => progress.get(fenceText(fence))?.isUnbatched !== true);
     for (const { message, fences } of [...offers, ...inBatches(votes)]) {
       if (!send(message)) return;
-      for (const fence of fences) sentAt.set(fenceText(fence), now());
+      for (const fence of fences) progressOf(fenceText(fence)).sentAt = now();
     }
+  }
+
+  function markDue(keys: Iterable<string>): void {
+    for (const key of keys) if (progress.has(key)) progressOf(key).sentAt = null;
   }
 
   /** Sends the next message about each of these votes now. */
   function proceed(keys: readonly string[]): void {
-    for (const key of keys) sentAt.delete(key);
+    markDue(keys);
     if (isConnected()) sendDue();
   }
 
   function markStored(...keys: string[]): void {
-    for (const key of keys) stored.set(key, (stored.get(key) ?? 0) + 1);
+    for (const key of keys) progressOf(key).storedFiles += 1;
     proceed(keys);
   }
 
@@ -136,7 +153,7 @@ export function createOutbox(options: OutboxOptions): ResultOutbox {
       for (const key of remaining) uploads.delete(key);
       if (result.ok) return markStored(...remaining);
       log.warn({ error: result.error }, 'a batch of outputs was not stored; each is now uploaded alone');
-      for (const key of remaining) unbatched.add(key);
+      for (const key of remaining) progressOf(key).isUnbatched = true;
       proceed(remaining);
     });
   }
@@ -158,7 +175,7 @@ export function createOutbox(options: OutboxOptions): ResultOutbox {
         if (isConnected()) sendDue();
       });
     },
-    restart: () => sentAt.clear(),
+    restart: () => markDue(progress.keys()),
     upload(fence, [sha256], put) {
       const key = fenceText(fence);
       const next = nextUpload(fence);
@@ -175,11 +192,10 @@ export function createOutbox(options: OutboxOptions): ResultOutbox {
         if (result.ok) return markStored(key);
         const { error } = result;
         // The URL may have expired during a sleep, a pause or a slow upload. If a new one is refused at once, the refusal is final.
-        const wasNew = withRefusedUrl.has(key) && now() - since < RESEND_MS;
+        const wasNew = progressOf(key).hadRefusedUrl && now() - since < RESEND_MS;
         const mayHaveExpired = error instanceof ExpiredCredentialsError || (error instanceof AddressError && !wasNew);
         if (error instanceof DamagedFileError || (error instanceof TransferError && !mayHaveExpired)) return refused(vote, error);
-        if (mayHaveExpired) withRefusedUrl.add(key);
-        else withRefusedUrl.delete(key);
+        progressOf(key).hadRefusedUrl = mayHaveExpired;
         // The output is offered again a minute after the last offer.
         log.warn({ fence: key, error }, 'an output is not stored yet');
       });
@@ -193,17 +209,13 @@ export function createOutbox(options: OutboxOptions): ResultOutbox {
       pipe(reading, (recalled) => {
         if (!recalled.ok) throw recalled.error;
         if (recalling === reading) recalling = null;
-        for (const fence of fences) sentAt.delete(fenceText(fence));
-        if (isConnected()) sendDue();
+        proceed(fences.map(fenceText));
       });
     },
     recalling: () => recalling,
     forget(fence) {
       const key = fenceText(fence);
-      sentAt.delete(key);
-      stored.delete(key);
-      unbatched.delete(key);
-      withRefusedUrl.delete(key);
+      progress.delete(key);
       const abort = uploads.get(key);
       uploads.delete(key);
       // A batch continues while any of its outputs is needed.

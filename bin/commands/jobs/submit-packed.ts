@@ -7,7 +7,7 @@ import type { GridClient } from '#sdk/client/grid-client.ts';
 import { rememberOrigin } from '#sdk/client/missed/job-misses.ts';
 import type { PackedJob } from '#sdk/client/pack-job.ts';
 import { sizeText } from '#sdk/client/pack/amounts.ts';
-import { leftOutLines } from '#sdk/client/pack/packing.ts';
+import { leftOutLines } from '#sdk/client/pack/left-out.ts';
 import { fieldsOfFlags } from '#sdk/client/run-flags/job-of-flags.ts';
 import { type SubmitListener, uploadJobs } from '#sdk/client/submit-job.ts';
 

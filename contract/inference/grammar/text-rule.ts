@@ -21,6 +21,13 @@ const LONG_SET = 200;
  * Rules for the JSON strings that an automaton accepts: one per state, with chains of states merged. The automaton is deterministic, so the
  * engine follows one parse path.
  *
+ * A state with one way in and one way out (a link) gets no rule, and is written into the rule that leads to it. `^[0-9]{3}x?$` has five
+ * states, of which only the first and the one after the digits get a rule:
+ *
+ *   string ::= "\"" first
+ *   first  ::= [0-9] [0-9]{2} after
+ *   after  ::= [x] "\"" | "\""
+ *
  * @param excluded if given, the strings are raw: they have neither quotes nor escapes, and never contain this character
  * @returns the name of the rule
  */

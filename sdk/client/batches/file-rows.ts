@@ -5,8 +5,8 @@ import { isUtf8, path, readChunks, realpathSync, system } from '#runtime/files/f
 
 import { sizeText } from '../pack/amounts.ts';
 import { findEach, placeOf } from '../pack/find-inputs.ts';
-import { type LeftOut, REASONS, unreadableReason } from '../pack/left-out.ts';
-import { type Packing, TOOL_FILE, withPath } from '../pack/packing.ts';
+import { type LeftOut, REASONS, TOOL_FILE, unreadableReason } from '../pack/left-out.ts';
+import { type Packing, withPath } from '../pack/packing.ts';
 import { readWhole } from '../pack/read-lines.ts';
 import { type FoundFile, isFolder } from '../pack/walk-files.ts';
 import { withholdSecrets } from '../pack/workdir/withhold.ts';

@@ -8,7 +8,7 @@ import { PackageIndex } from '../installed/package-index.ts';
 import { ProgramFiles } from '../installed/program-files.ts';
 import { SystemTree } from '../installed/system-tree.ts';
 import { pathBelow } from '../pack/find-inputs.ts';
-import type { TrialResult } from '../pack/packing.ts';
+import type { TrialResult } from './capture-host.ts';
 import type { CaptureBase } from './capture-base.ts';
 import type { CaptureList } from './capture-list.ts';
 

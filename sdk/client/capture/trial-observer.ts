@@ -5,7 +5,7 @@ import { belongsToMachine } from '#contract/environments/machine-paths.ts';
 import { ifPossible } from '#runtime/errors.ts';
 import { parentsOf } from '#runtime/files/relative-path.ts';
 
-import type { TrialResult } from '../pack/packing.ts';
+import type { TrialResult } from './capture-host.ts';
 import type { SecretFiles } from './secret-files.ts';
 import type { UserDisk } from './user-disk.ts';
 

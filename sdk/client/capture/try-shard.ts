@@ -7,7 +7,7 @@ import { parentsOf } from '#runtime/files/relative-path.ts';
 
 import { isCapturedInAdvance } from '../pack/capture-obstacle.ts';
 import { pathBelow } from '../pack/find-inputs.ts';
-import type { TrialOrder, TrialResult } from '../pack/packing.ts';
+import type { TrialOrder, TrialResult } from './capture-host.ts';
 import type { CaptureBase } from './capture-base.ts';
 import type { CaptureList } from './capture-list.ts';
 import type { CheckedShard } from './checked-shard.ts';

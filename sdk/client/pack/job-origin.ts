@@ -7,8 +7,8 @@ import { path } from '#runtime/files/file-platform.ts';
 
 import { captureObstacle } from './capture-obstacle.ts';
 import { placeOf } from './find-inputs.ts';
-import { isLeftToCheck } from './left-out.ts';
-import { leftOutLines, type Packing, TOOL_FILE } from './packing.ts';
+import { isLeftToCheck, leftOutLines, TOOL_FILE } from './left-out.ts';
+import type { Packing } from './packing.ts';
 import { type FoundFile, isFolder } from './walk-files.ts';
 
 /** The most shard files that are recorded. For further ones, a warning cannot say that the file belongs to another shard. */

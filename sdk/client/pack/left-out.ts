@@ -1,5 +1,7 @@
 import { comparePaths } from '#runtime/files/relative-path.ts';
 
+import { listed } from './amounts.ts';
+
 /** A file or folder that is not part of the job. `reason` continues a sentence that starts with the path. */
 export interface LeftOut {
   readonly path: string;
@@ -39,6 +41,26 @@ export const isLeftToCheck = ({ reason }: LeftOut): boolean => CHECKED_REASONS.h
 export function reportedLeftOut(leftOut: readonly LeftOut[], isChecked: boolean): LeftOut[] {
   const reported = leftOut.filter((each) => !isChecked || !isLeftToCheck(each));
   return [...new Map(reported.map((entry) => [entry.path, entry])).values()].sort((a, b) => comparePaths(a.path, b.path));
+}
+
+/** What version control, editors and file managers keep. No command's result depends on it. */
+export const TOOL_FILE =
+  /(^|\/)\.(git(ignore|attributes|modules|keep|hub|lab.*)?|hg.*|svn|DS_Store|idea|vscode|editorconfig|dockerignore|pre-commit.*|.*\.sw.)\/?$/;
+
+/** Sorts left-out paths by how likely a command needs them. Top-level hidden files are often settings; hidden folders are caches. */
+function rankOf(path: string): number {
+  if (TOOL_FILE.test(path)) return 3;
+  if (/(^|\/)\.[^/]*\/$/.test(path)) return 2;
+  return path.includes('/.') ? 1 : 0;
+}
+
+/** One line for each reason, which starts with what a command most likely needs. */
+export function leftOutLines(leftOut: readonly LeftOut[]): string[] {
+  return Array.from(new Set(leftOut.map(({ reason }) => reason)), (reason) => {
+    const paths = leftOut.filter((each) => each.reason === reason).map(({ path }) => path);
+    paths.sort((a, b) => rankOf(a) - rankOf(b));
+    return paths.length === 1 ? `left out: ${listed(paths)} ${reason}` : `left out: ${listed(paths)} (each ${reason})`;
+  });
 }
 
 /** Why a call of the file system failed, as the rest of a sentence that starts with the path. */

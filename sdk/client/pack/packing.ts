@@ -8,8 +8,8 @@ import { GridError } from '#runtime/errors.ts';
 import { path, system, yieldToEventLoop } from '#runtime/files/file-platform.ts';
 import { Spool } from '#runtime/files/spool.ts';
 
+import type { CaptureHost } from '../capture/capture-host.ts';
 import type { FlagLabels } from '../run-flags/flag-labels.ts';
-import { listed } from './amounts.ts';
 import { excludedBy } from './excluded.ts';
 import { type LeftOut, unreadableReason } from './left-out.ts';
 import { hashedObject, type PackedObject } from './packed-object.ts';
@@ -21,49 +21,6 @@ export interface EnvironmentBuilder {
   chooseArchitecture(constraints: JobSpec['constraints']): Promise<'x64' | 'arm64'>;
   /** `name` is for messages. */
   build(wanted: WantedEnvironment, name: string): Promise<void>;
-}
-
-export interface TrialOrder {
-  readonly shard: number;
-  /** Undefined: the job's own time limit. */
-  readonly seconds: number | undefined;
-  /** The real paths that the user has named, and which are not withheld although they look secret. A folder's path ends with `/`. */
-  readonly named: readonly string[];
-  /** The job's patterns. */
-  readonly exclude?: readonly string[] | undefined;
-  /** The trial is stopped once it has used these paths, and then no new one for a few seconds. */
-  readonly awaited?: readonly string[];
-}
-
-/** All paths are real ones. */
-export interface TrialResult {
-  /** The files, links and folders that the command has used, and the regular files among them. */
-  readonly used: readonly string[];
-  readonly files: readonly string[];
-  /** The folders that it has listed, and those of the project in which Python has searched for modules. */
-  readonly listed: readonly string[];
-  readonly imported: readonly string[];
-  /** What it has looked for, and this machine lacks. */
-  readonly absent: readonly string[];
-  /** The files that it was refused. */
-  readonly withheld: readonly string[];
-  readonly wasCut: boolean;
-  readonly failure?: string;
-}
-
-/** What captures and repairs need of the program that packs it. */
-export interface CaptureHost {
-  /** Runs a shard on this machine's files. @throws GridError if this machine cannot */
-  tryShard(
-    job: { readonly spec: JobSpec; readonly objects: readonly PackedObject[] },
-    order: TrialOrder,
-    signal?: AbortSignal,
-  ): Promise<TrialResult>;
-  /** The one shard that will run, which is then always tried. */
-  readonly onlyShard?: number | undefined;
-  note(text: string): void;
-  /** Asks a question with the answers yes and no. Undefined without a terminal. */
-  ask(question: string): Promise<boolean | undefined>;
 }
 
 export interface PackOptions {
@@ -117,26 +74,6 @@ export interface PackOptions {
   readonly withEarlier?: (packed: Partial<JobSpec>, packing: Packing) => Promise<JobSpec>;
   /** Called a few times a second during long work, with a description of the current step. */
   readonly onProgress?: (step: string) => void;
-}
-
-/** What version control, editors and file managers keep. No command's result depends on it. */
-export const TOOL_FILE =
-  /(^|\/)\.(git(ignore|attributes|modules|keep|hub|lab.*)?|hg.*|svn|DS_Store|idea|vscode|editorconfig|dockerignore|pre-commit.*|.*\.sw.)\/?$/;
-
-/** Sorts left-out paths by how likely a command needs them. Top-level hidden files are often settings; hidden folders are caches. */
-function rankOf(path: string): number {
-  if (TOOL_FILE.test(path)) return 3;
-  if (/(^|\/)\.[^/]*\/$/.test(path)) return 2;
-  return path.includes('/.') ? 1 : 0;
-}
-
-/** One line for each reason, which starts with what a command most likely needs. */
-export function leftOutLines(leftOut: readonly LeftOut[]): string[] {
-  return Array.from(new Set(leftOut.map(({ reason }) => reason)), (reason) => {
-    const paths = leftOut.filter((each) => each.reason === reason).map(({ path }) => path);
-    paths.sort((a, b) => rankOf(a) - rankOf(b));
-    return paths.length === 1 ? `left out: ${listed(paths)} ${reason}` : `left out: ${listed(paths)} (each ${reason})`;
-  });
 }
 
 /** One thing that the user asked to upload: the module, the working directory, a shared input, or the inputs of the shards. */

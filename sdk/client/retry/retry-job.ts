@@ -8,9 +8,8 @@ import { GridError, ifPossible } from '#runtime/errors.ts';
 
 import type { GridClient } from '../grid-client.ts';
 import { recallOrigin, rememberOrigin } from '../missed/job-misses.ts';
-import { reportedLeftOut } from '../pack/left-out.ts';
+import { leftOutLines, reportedLeftOut } from '../pack/left-out.ts';
 import { listed } from '../pack/amounts.ts';
-import { leftOutLines } from '../pack/packing.ts';
 import { appliedOf, rememberAppliedJob, supersededIn } from '../sessions/applied-record.ts';
 import type { SubmitListener } from '../submit-job.ts';
 import { uploadAll } from '../upload-all.ts';

@@ -4,7 +4,7 @@ import { ReadStream } from 'node:tty';
 import { canAsk, confirm } from '#bin/terminal/confirm.ts';
 import { note, onOneLine } from '#bin/terminal/print.ts';
 import { ifPossible } from '#runtime/errors.ts';
-import type { CaptureHost } from '#sdk/client/pack/packing.ts';
+import type { CaptureHost } from '#sdk/client/capture/capture-host.ts';
 
 /** The terminal of a command whose standard input has data for the job, or for a `while read` loop. */
 function terminalBesideInput(): ReadStream | undefined {

@@ -15,7 +15,7 @@ import { realHost } from '#runtime/host.ts';
 import { SecretFiles } from '#sdk/client/capture/secret-files.ts';
 import { TrialObserver } from '#sdk/client/capture/trial-observer.ts';
 import { UserDisk } from '#sdk/client/capture/user-disk.ts';
-import type { TrialOrder, TrialResult } from '#sdk/client/pack/packing.ts';
+import type { TrialOrder, TrialResult } from '#sdk/client/capture/capture-host.ts';
 
 import type { ShardFiles } from './local-files.ts';
 

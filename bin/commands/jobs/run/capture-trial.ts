@@ -8,7 +8,7 @@ import { note } from '#bin/terminal/print.ts';
 import { shardCommandOf } from '#contract/jobs/shard-command.ts';
 import { GridError, messageOf } from '#runtime/errors.ts';
 import { runMain } from '#runtime/programs/run-main.ts';
-import type { CaptureHost, TrialResult } from '#sdk/client/pack/packing.ts';
+import type { CaptureHost, TrialResult } from '#sdk/client/capture/capture-host.ts';
 
 import type { TrialRequest } from './capture-trial.main.ts';
 import { rowAt, writeShardFiles } from './local-files.ts';

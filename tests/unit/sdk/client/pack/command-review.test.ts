@@ -3,7 +3,7 @@ import path from 'node:path';
 
 import { describe, expect, it } from 'vitest';
 
-import { leftOutLines } from '#sdk/client/pack/packing.ts';
+import { leftOutLines } from '#sdk/client/pack/left-out.ts';
 import { type Files, folderWith, packIn, rowsOf } from '#tests/support/packed-jobs.ts';
 
 async function warningsOf(job: object, files: Files = {}): Promise<readonly string[]> {
