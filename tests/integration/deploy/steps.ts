@@ -57,7 +57,7 @@ export async function createScaledPool({ client }: Pick<Grid, 'client'>, pool: s
 /** Types the README's first job into a shell that has `corpgrid`, and compares the output. */
 export async function expectReadmeJob(run: (script: string) => Promise<string>): Promise<void> {
   const steps = stepsOf(readFileSync(path.join(ROOT, 'README.md'), 'utf8')).flatMap((step) =>
-    'command' in step && /numbers|gunzip/.test(step.command) ? step : [],
+    'command' in step && /numbers|gzip|gunzip/.test(step.command) ? step : [],
   );
   expect(steps).toHaveLength(3);
   const output = await run(['exec 2>&1; rm -rf numbers results', ...steps.map(({ command }) => command)].join('\n'));

@@ -102,7 +102,7 @@ describe.each(SYSTEMS)('Debian $release on $arch', ({ release, architecture, arc
 
   it("runs the README's job", async () => {
     const steps = stepsOf(readFileSync(path.join(ROOT, 'README.md'), 'utf8')).filter((step) => 'command' in step);
-    const job = steps.filter(({ command }) => /numbers\/|gunzip/.test(command));
+    const job = steps.filter(({ command }) => /numbers|gzip|gunzip/.test(command));
     expect(job).toHaveLength(3);
     const shell = openShell(createFolder('readme'), { ...process.env, ...login, PATH: `${ROOT}/bin:${process.env['PATH']}` });
     onTestFinished(() => shell.end());
