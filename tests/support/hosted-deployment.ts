@@ -47,7 +47,7 @@ export async function hostedDeployment(module: Record<string, unknown>, bytesPer
   };
   const workers = new Map<string, { readonly runner: TurnRunner }>();
 
-  /** As an agent without leases does, so that every batch and report is stored. */
+  /** As for a large call, so that every batch and report is stored. */
   async function runShard(runner: TurnRunner, { id, shard: { inputBase64 = '', input } }: WorkerCall): Promise<WorkerCallAnswer> {
     const shard = Number(id);
     const ms = machine.shardMs + (shard === 0 ? machine.startMs : 0);
