@@ -198,11 +198,11 @@ it.for(['', '--allow-host localhost'])('shows the downloads to a cached command 
 });
 
 it('reuses the other shards of a job with a network after a file is added, and lets a new command list the downloads', async () => {
-  const { shell } = await home({ 'project/data/a': '1\n' });
+  const { shell } = await home({ 'project/data/a': '1\n', 'project/data/c': '3\n' });
   await shell('corpgrid tenants set default --allow-host localhost:443');
   const run = 'corpgrid run --cache --allow-host localhost';
   const each = `${run} --each 'data/*' -- cp {file} {name}.out`;
-  expect((await shell(`${each}; echo 2 > data/b; ${each}`)).stderr).toContain('1 result reused');
+  expect((await shell(`${each}; echo 2 > data/b; ${each}`)).stderr).toContain('2 results reused');
   expect(await shell(`${run} -- sh -c 'echo r*'`)).toMatchObject({ code: 0, stdout: 'rate results\n' });
 });
 

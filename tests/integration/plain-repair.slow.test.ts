@@ -153,7 +153,7 @@ it('asks once for a hidden file of the home folder, and otherwise fails', async 
 
 it('asks on the terminal while its input is a pipe', async () => {
   const { shell } = await home({ '.settings': 'mine\n' });
-  const run = await shell(`${answering('y', "echo x | corpgrid run -- sh -c 'cat ~/.settings'")}`);
+  const run = await shell(answering('y', "echo x | corpgrid run -- sh -c 'cat ~/.settings'"));
   expect(run, run.stdout).toMatchObject({ code: 0, stdout: expect.stringContaining('mine') });
 });
 

@@ -173,7 +173,7 @@ export class JobCapture {
   }
 
   #save(list: CaptureList): CaptureList {
-    const without = (name: keyof Preset): string[] => [...new Set(list[name]).difference(new Set(this.#preset?.[name]))];
+    const without = (name: keyof Preset): string[] => list[name].filter((each) => this.#preset?.[name].includes(each) !== true);
     writeCaptureList(this.#listName, { ...list, used: without('used'), listed: without('listed'), cleared: [...this.#secrets.cleared] });
     return list;
   }
