@@ -18,6 +18,7 @@ import type { Timers } from '#sdk/deployments/call-queue.ts';
 import { entityCalls } from '#sdk/deployments/entity-calls.ts';
 import { crashEntityWith } from '#sdk/deployments/entity-context.ts';
 import { kindsOf } from '#sdk/deployments/entity-kinds.ts';
+import { attributeRejections } from '#sdk/deployments/stray-errors.ts';
 import type * as Declared from '#sdk/testing.ts';
 import type { EntityName } from '#store/deployments.ts';
 import { newDeployment } from '#store/rules/memory-deployments.ts';
@@ -37,6 +38,7 @@ function asClientError(error: unknown): never {
 }
 
 let openDeployments = 0;
+let stopAttributing = (): void => {};
 
 /** As in a worker, an entity's uncaught error crashes that entity. Any other error is left to the test runner, or ends the process. */
 function onUncaught(error: unknown): void {
@@ -123,7 +125,10 @@ export const testDeployment: typeof Declared.testDeployment = async (first, opti
   }
 
   async function close(): Promise<void> {
-    if (!closed.signal.aborted && (openDeployments -= 1) === 0) process.off('uncaughtException', onUncaught);
+    if (!closed.signal.aborted && (openDeployments -= 1) === 0) {
+      process.off('uncaughtException', onUncaught);
+      stopAttributing();
+    }
     closed.abort(new GridError('NOT_FOUND', 'the test deployment was closed'));
     watchers.close(closed.signal.reason);
     await run(stop().then(() => system.shutdown()));
@@ -140,7 +145,10 @@ export const testDeployment: typeof Declared.testDeployment = async (first, opti
   });
 
   await run(deploy(first, options));
-  if ((openDeployments += 1) === 1) process.on('uncaughtException', onUncaught);
+  if ((openDeployments += 1) === 1) {
+    process.on('uncaughtException', onUncaught);
+    stopAttributing = attributeRejections();
+  }
   return {
     ...client,
     now: () => host.clock.wall(),
@@ -149,6 +157,7 @@ export const testDeployment: typeof Declared.testDeployment = async (first, opti
     entities: ({ limit = 100, ...query } = {}) => run(listEntities(views, NAME, { ...query, limit })),
     setAside: (after = 0) => listSetAside(views, NAME, after),
     discard: (number) => run(actor.resolve({ number, action: 'discard' }, ASK)),
+    retry: (number, given) => run(actor.resolve({ number, action: given?.force ? 'force' : 'retry' }, ASK)),
     retryAll: () => run(deployments.retryAll(NAME)),
     setLimits: (change) => run(actor.setLimits(LimitsChange.parse(change), ASK)).then(() => rows.row.limits),
     restart: () => run(stop().then(() => void (actor = spawn()))),

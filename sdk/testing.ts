@@ -28,7 +28,7 @@ export interface TestDeploymentOptions extends TestVersionOptions {
 
 /** Time passes in `advance`, and while a call or a deploy is under way. Real timers, files and sockets are not waited for. */
 export interface TestDeployment
-  extends EntityCalls, Pick<Deployment, 'entity' | 'entities' | 'setAside' | 'retryAll' | 'discard' | 'setLimits'> {
+  extends EntityCalls, Pick<Deployment, 'entity' | 'entities' | 'setAside' | 'retry' | 'retryAll' | 'discard' | 'setLimits'> {
   /** The virtual wall clock, in ms. It can replace `Date.now`. */
   readonly now: () => number;
   advance(ms: number): Promise<void>;

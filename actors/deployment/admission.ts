@@ -1,19 +1,24 @@
 import type { EntityKind, Outcome, Turn } from '#contract/deployments/turns.ts';
 import type { ErrorCode } from '#runtime/errors.ts';
 import { sha256 } from '#runtime/identity/digest.ts';
-import { currentVersion, type EntityName, type RecordedAsk, rootTurnOf, UNTRIED } from '#store/deployments.ts';
+import { type CallRow, currentVersion, type EntityName, type RecordedAsk, rootTurnOf, UNTRIED } from '#store/deployments.ts';
 
 import { defectOfPayload, withSortedKeys } from './call-formats.ts';
 import type { DeploymentParts } from './deployment-parts.ts';
 import type { CallResult, ClientCall } from './deployment.protocol.ts';
-import { changedAsk, skippedReason, summaryOfAsk, type TurnRun, unrepeatedAsk } from './earlier-asks.ts';
-import { type ActiveEntity, type Message, nameOf } from './mailboxes.ts';
+import { changedAsk, READ_MARK, skippedReason, summaryOfAsk, type TurnRun, unrepeatedAsk } from './earlier-asks.ts';
+import { type ActiveEntity, type Message, nameOf, ranked } from './mailboxes.ts';
 
 /** A call of a client, or an ask that an entity sends during its turn. */
 export interface IncomingCall extends ClientCall {
   readonly to: EntityName;
   /** `run` is set if the ask's key follows from its payload. */
-  readonly from: { readonly entity: ActiveEntity; readonly message: Message; readonly run: TurnRun | null } | null;
+  readonly from: {
+    readonly entity: ActiveEntity;
+    readonly message: Message;
+    readonly run: TurnRun | null;
+    readonly isWarm: true | undefined;
+  } | null;
   /** An earlier round has held it back. */
   readonly isHeld?: true;
   /** Shared by the calls of one request. A restart loses a call that is not stored, so a later one must not be stored either. */
@@ -34,6 +39,8 @@ interface Identity {
   readonly digest: string;
   /** The store has the ask's `failureKeyOf`. */
   readonly hasFailed: boolean;
+  /** The store has a resumable crash of this client's call. */
+  readonly resumes?: true;
 }
 
 const EMPTY_REPLY: Outcome = { type: 'reply', value: '' };
@@ -51,6 +58,9 @@ export const askKeyOf = (deployment: string, { turnId }: Message, key: string): 
 /** The key of a row which notes that an ask has failed without a stored outcome. A retry may send that ask again at once. */
 const failureKeyOf = (key: string): string => `${key}!`;
 
+/** A resumable crash has a turn id of its own, so that it can be deleted without the asks and steps of its turn. */
+const crashTurnOf = (key: string): string => `${key}/!`;
+
 /** What a client's call with a known key must match, or what the asks share that a retry could confuse. */
 function digestOf({ from, to, message, payload, payloadDigest, key }: IncomingCall): string {
   if (from === null) return key === null ? '' : hashOf(message, payloadDigest ?? withSortedKeys(payload));
@@ -59,6 +69,15 @@ function digestOf({ from, to, message, payload, payloadDigest, key }: IncomingCa
 
 /** The digest of a call that 0.5.0 has stored. */
 const storedDigestOf = ({ message, payload }: IncomingCall): string => hashOf(message, payload);
+
+function rowOf(call: IncomingCall, key: string, digest: string, outcome: Outcome, at: number): CallRow {
+  const { from } = call;
+  const turn = from?.message.turnId ?? ('isResumable' in outcome ? crashTurnOf(key) : null);
+  const isRead = from?.run && 'isRead' in outcome;
+  // The retry of a warm entity's turn starts without its caches, so its reads are not compared.
+  const summary = from?.run && !(isRead && from.isWarm) ? summaryOfAsk(call, outcome) : null;
+  return { key, digest: isRead ? `${digest}${READ_MARK}` : digest, outcome, at, turn, summary };
+}
 
 /** A kind is named by its protocol, or by an export. */
 export function kindOf(kinds: readonly EntityKind[], name: string): EntityKind | undefined {
@@ -108,7 +127,6 @@ export class CallAdmission {
     const full = new Set<string>();
     /** The entities for which each run has an ask that waits. */
     const held = new Map<TurnRun, Set<string>>();
-    const repeated: (readonly [at: number, answer: () => void])[] = [];
     for (const { arrival, key } of arrivals) {
       // The worker has withdrawn the ask.
       if (arrival.isHeld && arrival.from?.run?.held.delete(arrival.key ?? '') !== true) continue;
@@ -120,14 +138,14 @@ export class CallAdmission {
         if (!this.#holdsBack(arrival, hasFailed ? null : digest, held)) this.#enqueue(arrival, { key, digest, hasFailed }, full);
       } else if (arrival.from === null && known.digest !== digest && known.digest !== storedDigestOf(arrival))
         arrival.answer(rejected('CONFLICT', 'this idempotency key was used for another message or payload'));
-      else if ('outcome' in known) repeated.push([known.at, () => arrival.answer(known.outcome)]);
+      else if ('outcome' in known && 'isResumable' in known.outcome)
+        this.#enqueue(arrival, { key, digest, hasFailed: false, resumes: true }, full);
+      else if ('outcome' in known) arrival.answer(known.outcome);
       else {
         arrival.request.hasUnstored ||= !known.isStored;
         known.answers.push(...this.#registerWaiter(arrival));
       }
     }
-    // In their first order, so that a race in a retried turn has the same winner.
-    for (const [, answer] of repeated.sort(([a], [b]) => a - b)) answer();
   }
 
   /** The entities with an ended turn that has left out an ask or a step of an earlier run, and the reasons. */
@@ -138,7 +156,7 @@ export class CallAdmission {
       turns.flatMap(({ outcome, reused = [], withdrawn }, n) => {
         const message = entity.queue[n];
         const commits = outcome.type === 'reply' || outcome.type === 'refusal';
-        return commits && !withdrawn && message && (message.run ? !message.run.hasWithdrawn : message.isRetry)
+        return commits && !withdrawn && message && !message.isForced && (message.run ? !message.run.hasWithdrawn : message.isRetry)
           ? { entity, message, reused }
           : [];
       }),
@@ -146,7 +164,9 @@ export class CallAdmission {
     const earlier = await this.#earlierAsks(ended.flatMap(({ message }) => (message.run?.earlier ? [] : message)));
     const reasons = ended.flatMap(({ entity, message, reused }) => {
       const repeated = new Set([...(message.run?.asked ?? []), ...reused.map((key) => askKeyOf(this.#parts.args.id, message, key))]);
-      const skipped = (message.run?.earlier ?? earlier.get(message.turnId))?.find(({ key }) => !repeated.has(key));
+      const skipped = (message.run?.earlier ?? earlier.get(message.turnId))?.find(
+        ({ key, digest }) => !repeated.has(key) && !digest.endsWith(READ_MARK),
+      );
       return skipped === undefined ? [] : [[entity, skippedReason(skipped)] as const];
     });
     return new Map(reasons);
@@ -169,7 +189,7 @@ export class CallAdmission {
     const { from, to } = arrival;
     if (!from?.run) return false;
     if (from.entity.queue[0]?.run !== from.run) return true;
-    const unrepeated = digest === null ? undefined : unrepeatedAsk(from.run, digest);
+    const unrepeated = digest === null || from.message.isForced ? undefined : unrepeatedAsk(from.run, digest);
     // An ask must not overtake one that waits.
     if (unrepeated === undefined && held.get(from.run)?.has(nameOf(to)) !== true) return false;
     held.set(from.run, (held.get(from.run) ?? new Set<string>()).add(nameOf(to)));
@@ -197,7 +217,7 @@ export class CallAdmission {
     return cycle === null ? [answered] : [];
   }
 
-  #enqueue(arrival: IncomingCall, { key, digest, hasFailed }: Identity, full: Set<string>): void {
+  #enqueue(arrival: IncomingCall, { key, digest, hasFailed, resumes }: Identity, full: Set<string>): void {
     const { changes, mailboxes, context } = this.#parts;
     const { to, from, message, payload, isExact, request, answer } = arrival;
     const kind = this.#kindOf(arrival);
@@ -225,10 +245,12 @@ export class CallAdmission {
     request.hasUnstored ||= isAsk;
     const ask = from?.run && key !== null ? { key, digest, turn: from.message.turnId, summary: summaryOfAsk(arrival) } : null;
     if (key !== null) this.#pending.set(key, { digest, isStored: !request.hasUnstored, ask, answers });
-    const settle = (outcome: Outcome): void => {
-      // A turn that is tried again may also try its crashed asks again. A bad payload does not use up its key.
-      if (key !== null && outcome.type !== 'invalid' && (from === null || outcome.type !== 'crash'))
-        changes.recordCall({ key, digest, outcome, at: context.clock.wall(), turn, summary: ask && summaryOfAsk(arrival, outcome) });
+    if (key !== null && resumes) changes.endTurn(crashTurnOf(key));
+    const settle = (given: Outcome): void => {
+      // A turn that is tried again may also try its failed asks again. A bad payload does not use up its key.
+      const isRecorded = given.type !== 'invalid' && (from === null || (given.type !== 'crash' && !('isTransient' in given)));
+      const outcome = isRecorded && from?.run ? ranked(from.message, given) : given;
+      if (key !== null && isRecorded) changes.recordCall(rowOf(arrival, key, digest, outcome, context.clock.wall()));
       else noteFailure();
       changes.afterCommit(() => {
         if (key !== null) this.#pending.delete(key);
@@ -246,7 +268,8 @@ export class CallAdmission {
         turnId,
         row: null,
         settle,
-        isRetry: from?.message.isRetry === true,
+        isRetry: resumes ?? from?.message.isRetry === true,
+        isForced: from?.message.isForced,
       });
     }
     mailboxes.pushStored(changes.add({ ...UNTRIED, kind: to.kind, id: to.id, message, payload }));

@@ -3,7 +3,7 @@ import { sizeText } from '#contract/data/size-text.ts';
 import { INEXACT_NUMBER, inexactNumberIn } from '#contract/deployments/inexact-number.ts';
 import { MAX_VALUE_BYTES } from '#contract/deployments/limits.ts';
 import type { Outcome } from '#contract/deployments/turns.ts';
-import { parseJson } from '#contract/json-value.ts';
+import { ExactNumber, parseJson } from '#contract/json-value.ts';
 import { GridError } from '#runtime/errors.ts';
 import { canonicalJson } from '#runtime/identity/canonical.ts';
 import type { EntityName } from '#store/deployments.ts';
@@ -14,13 +14,15 @@ import { nameOf } from './mailboxes.ts';
 
 /** Converts the calls of the API, which have JSON or the SDK's encoded values, and their results. */
 
+const keepingNegativeZero = (_key: string, part: unknown): unknown => (Object.is(part, -0) ? new ExactNumber('-0').toJSON() : part);
+
 /** @throws GridError BAD_REQUEST, TOO_LARGE */
 export function clientCallOf({ message, payload, encoded, key }: Call): ClientCall {
   if (encoded !== undefined && payload !== undefined)
     throw new GridError('BAD_REQUEST', 'cannot be combined with `payload`', { path: 'encoded' });
   const inexact = inexactNumberIn(payload);
   if (inexact !== undefined) throw new GridError('BAD_REQUEST', inexact, INEXACT_NUMBER);
-  const text = encoded?.text ?? (payload === undefined ? '' : JSON.stringify(payload));
+  const text = encoded?.text ?? (payload === undefined ? '' : JSON.stringify(payload, keepingNegativeZero));
   if (Buffer.byteLength(text) > MAX_VALUE_BYTES) {
     const limit = `a payload may have at most ${sizeText(MAX_VALUE_BYTES)} of JSON`;
     throw new GridError('TOO_LARGE', limit, { path: 'payload', fix: 'send it in parts' });
@@ -50,7 +52,7 @@ export function withSortedKeys(text: string): string {
 }
 
 /** @throws GridError CONFLICT if the SDK has made the call before, and JSON cannot hold its reply */
-export function outcomeOf(entity: EntityName, { message, encoded }: Call, result: CallResult): CallOutcomes['outcomes'][number] {
+export function outcomeOf(entity: EntityName, { message, encoded, key }: Call, result: CallResult): CallOutcomes['outcomes'][number] {
   if (result.type === 'reply') {
     const text = encoded && !encoded.asJson ? result.value : jsonOf(result.value, 'reply');
     const reply = encoded ? { encoded: text } : text !== '' && { reply: JSON.parse(text) as unknown };
@@ -58,8 +60,13 @@ export function outcomeOf(entity: EntityName, { message, encoded }: Call, result
   }
   if (result.type === 'rejected') return { error: { code: result.code, message: result.message } };
   if (result.type === 'invalid') return { error: { code: 'BAD_REQUEST', message: result.message, path: result.path } };
-  if (result.type === 'crash')
-    return { error: { code: 'ENTITY_CRASHED', message: `${nameOf(entity)} crashed while it handled '${message}': ${result.message}` } };
+  if (result.type === 'crash') {
+    const fix = result.isResumable &&
+      key !== undefined && { fix: `to continue from its asks and steps, repeat it with the idempotency key ${key}` };
+    return {
+      error: { code: 'ENTITY_CRASHED', message: `${nameOf(entity)} crashed while it handled '${message}': ${result.message}`, ...fix },
+    };
+  }
   const { type: _type, code, thrown, ...details } = result;
   return { error: { code: 'ENTITY_REFUSED', ...details, refusal: code, ...(encoded && thrown !== undefined && { thrown }) } };
 }

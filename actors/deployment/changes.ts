@@ -125,7 +125,7 @@ export class Changes {
     this.#pending = noChanges();
     // Even a turn that stores nothing is committed, so that a coordinator which has lost the deployment answers no read.
     const rows = entities.length + messages.size + removed.length + timers.size + deleted.length + ended.length + calls.length;
-    if (hasVersions || hasLimits || rows > 0) {
+    if (hasVersions || hasLimits || rows + endedTurns.length > 0) {
       const stamp = `${this.#firstStamp}.${(this.#commits += 1)}`;
       const size = await this.#store.commitDeployment(this.owner, {
         stamp,

@@ -127,7 +127,7 @@ class Deployment {
       resolve: ({ number, action }) =>
         this.#commitChange(async () => {
           const abandon = (entity: ActiveEntity): void => this.#lanes.abandon(entity);
-          if (action === 'retry' || !(await discardRetried(this.#parts, number, abandon)))
+          if (action !== 'discard' || !(await discardRetried(this.#parts, number, abandon)))
             await resolveSetAside(this.#parts, number, action);
         }),
       retryPage: (position) => this.#commitChange(() => retryPage(this.#parts, position)),

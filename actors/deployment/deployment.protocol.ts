@@ -62,6 +62,9 @@ export interface DeploymentStatus {
   readonly problem: string | null;
 }
 
+/** `force` retries a message, and lets its next try differ from the earlier ones. */
+export type Resolution = 'retry' | 'force' | 'discard';
+
 /** The number of the last message that was looked at, and the entities whose later messages must not overtake one that found no room. */
 export interface RetryPosition {
   readonly after: number;
@@ -88,7 +91,7 @@ export const DeploymentProtocol = protocol('deployment', {
   remove: ask(),
   removeEntity: ask<EntityName>(),
   /** Queues a message that was set aside after repeated crashes again, or discards it or one that is being retried. */
-  resolve: ask<{ readonly number: number; readonly action: 'retry' | 'discard' }>(),
+  resolve: ask<{ readonly number: number; readonly action: Resolution }>(),
   /** Queues a page of such messages again. `next` is null after the last page. */
   retryPage: ask<RetryPosition, Retried & { readonly next: RetryPosition | null }>(),
   setLimits: ask<LimitsChange>(),

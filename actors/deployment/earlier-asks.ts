@@ -6,13 +6,16 @@ import { shownPayload } from './shown-payload.ts';
 
 /**
  * A turn that runs again must repeat the asks and steps of its earlier runs, because they have taken effect. Otherwise it cannot commit.
- * The key of an ask follows from its entity and payload, so their order does not matter.
+ * The key of an ask follows from its entity and payload, so their order does not matter. A read has no effect, and may be left out.
  *
  * A new ask may be an earlier one with a changed id or payload, which would take effect twice. So the coordinator holds it until the run has
  * repeated all earlier asks of that kind and message. Only the worker knows when that cannot happen any more, and then withdraws the ask.
  */
 
 const SHOWN_LENGTH = 500;
+/** Ends the digest of a read. */
+export const READ_MARK = '?';
+const FORCE = 'or accept the difference with `corpgrid deployments retry NAME NUMBER --force`';
 
 /** One run of a turn, from the first report in which it is open until its worker gives it up. */
 export interface TurnRun {
@@ -45,7 +48,7 @@ export function summaryOfAsk({ to, message, payload }: Ask, outcome?: Outcome): 
 
 /** An earlier ask that the run has not repeated. `digest` stands for its kind and message. */
 export function unrepeatedAsk({ asked, earlier = [] }: TurnRun, digest: string): RecordedAsk | undefined {
-  return earlier.find((ask) => ask.digest === digest && !asked.has(ask.key));
+  return earlier.find((ask) => ask.digest.startsWith(digest) && !asked.has(ask.key));
 }
 
 export function changedAsk({ to, message, payload }: Ask, { summary }: RecordedAsk): Outcome {
@@ -53,12 +56,12 @@ export function changedAsk({ to, message, payload }: Ask, { summary }: RecordedA
     type: 'refusal',
     code: 'ASK_CHANGED',
     message: `the retried turn asks ${to.kind}/${to.id} '${message}' with ${shown(payload)}, but an earlier try asked ${summary}; the new ask was not delivered`,
-    fix: 'compute what an ask depends on in `entity.once` if it differs between tries, such as times, random ids, quotes and the order of keys',
+    fix: `compute what differs between tries in \`entity.once\`, such as times, random ids and the order of keys, ${FORCE}`,
   };
 }
 
 /** Why a run cannot commit that has not repeated this ask or step. */
 export function skippedReason({ digest, summary }: RecordedAsk): string {
-  const fix = 'make each decision in `entity.once`, and end a turn that has compensated a failure without throwing it';
-  return `the retried turn has left out ${digest === '' ? 'the step' : 'the ask of'} ${summary}, although it took effect in an earlier try: ${fix}`;
+  const fix = 'make each decision in `entity.once`, end a turn that has compensated a failure without throwing it';
+  return `the retried turn has left out ${digest === '' ? 'the step' : 'the ask of'} ${summary}, although it took effect in an earlier try: ${fix}, ${FORCE}`;
 }

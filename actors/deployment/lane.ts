@@ -251,9 +251,9 @@ export class WorkerLane {
 /** A fired timer is not sent behind another message, whose turn may cancel it. */
 function messagesOf({ queue, isSuspect, runsToEnd }: ActiveEntity, budget: { length: number }): Step['messages'] {
   const messages = [];
-  for (const { name, payload, turnId, asJson, isExact, row } of queue.slice(0, isSuspect || runsToEnd ? 1 : MAX_STEP_MESSAGES)) {
+  for (const { name, payload, turnId, asJson, isExact, isForced, row } of queue.slice(0, isSuspect || runsToEnd ? 1 : MAX_STEP_MESSAGES)) {
     if (messages.length > 0 && (budget.length <= 0 || typeof row?.timer === 'string')) break;
-    messages.push({ name, payload, turnId, asJson, isExact });
+    messages.push({ name, payload, turnId, asJson, isExact, isForced });
     budget.length -= payload.length + name.length + turnId.length + MESSAGE_OVERHEAD_LENGTH;
   }
   return messages;

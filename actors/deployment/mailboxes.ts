@@ -34,6 +34,17 @@ export interface Message extends Delivery {
   isRetry: boolean;
   /** A run of its turn has the result of a step. */
   hasSteps?: true;
+  isForced?: true | undefined;
+  /** The rank of the next result that its turn records. */
+  nextRank?: number;
+}
+
+/** Numbers a result that is about to be recorded, so that a retry gets the results in the same order. */
+export function ranked(message: Message, outcome: Outcome): Outcome {
+  if (outcome.type !== 'reply' && outcome.type !== 'refusal') return outcome;
+  const rank = message.nextRank ?? 0;
+  message.nextRank = rank + 1;
+  return { ...outcome, rank };
 }
 
 /** Queues an answer for the worker that has the message's turn. */
@@ -43,6 +54,7 @@ export function addAnswer(message: Message, key: string, outcome: Outcome): void
     message.answers.splice(0, message.sentAnswers);
     message.sentAnswers = 0;
   }
+  if ('rank' in outcome) message.nextRank = Math.max(message.nextRank ?? 0, (outcome.rank ?? 0) + 1);
   message.answers.push([key, outcome]);
 }
 
@@ -106,8 +118,8 @@ export class Mailboxes {
     this.#bytes += message.payload.length;
   }
 
-  pushStored(row: MessageRow, isRetry = row.crashes > 0): void {
-    this.push(row, { name: row.message, payload: row.payload, asJson: false, turnId: turnOf(row), row, settle: null, isRetry });
+  pushStored(row: MessageRow, isRetry = row.crashes > 0, isForced?: true): void {
+    this.push(row, { name: row.message, payload: row.payload, asJson: false, turnId: turnOf(row), row, settle: null, isRetry, isForced });
   }
 
   take(entity: ActiveEntity, at: number): void {

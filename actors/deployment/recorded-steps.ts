@@ -4,7 +4,7 @@ import { rootTurnOf } from '#store/deployments.ts';
 
 import { askKeyOf } from './admission.ts';
 import type { DeploymentParts } from './deployment-parts.ts';
-import { addAnswer, type Message } from './mailboxes.ts';
+import { addAnswer, type Message, ranked } from './mailboxes.ts';
 
 const NO_RESULT: Outcome = { type: 'refusal', code: 'NO_RESULT', message: '' };
 
@@ -38,16 +38,14 @@ export class RecordedSteps {
     if (requests.length === 0) return;
     const { calls } = await args.services.store.findCalls(changes.owner, [...new Set(requests.map(({ rowKey }) => rowKey))], []);
     const results = new Map(calls.map(({ key, outcome }) => [key, outcome]));
-    // A retry gets stored results in the order in which their steps have ended, so that its concurrent branches continue in that order.
-    const times = new Map(calls.map(({ key, at }) => [key, at]));
-    requests.sort((a, b) => (times.get(a.rowKey) ?? Number.MAX_VALUE) - (times.get(b.rowKey) ?? Number.MAX_VALUE));
     for (const { message, key, step, outcome: given, ofStart, rowKey } of requests) {
       if (given !== undefined && !results.has(rowKey)) {
-        results.set(rowKey, given);
+        const outcome = step === undefined || ofStart ? given : ranked(message, given);
+        results.set(rowKey, outcome);
         const turn = step === undefined ? failureTurnOf(message, rowKey) : message.turnId;
         // A new version may replace a step whose result could not be stored.
         const summary = given.type === 'reply' && !ofStart ? `'${step}'` : null;
-        changes.recordCall({ key: rowKey, digest: '', outcome: given, at: context.clock.wall(), turn, summary });
+        changes.recordCall({ key: rowKey, digest: '', outcome, at: context.clock.wall(), turn, summary });
       }
       const outcome = results.get(rowKey) ?? NO_RESULT;
       if (outcome.type === 'reply') message.hasSteps = true;

@@ -4,7 +4,7 @@ import { GridError } from '#runtime/errors.ts';
 import type { MessageRow } from '#store/deployments.ts';
 
 import type { DeploymentParts } from './deployment-parts.ts';
-import type { RetryPosition } from './deployment.protocol.ts';
+import type { Resolution, RetryPosition } from './deployment.protocol.ts';
 import { type ActiveEntity, nameOf } from './mailboxes.ts';
 
 /**
@@ -41,10 +41,10 @@ export async function fireTimers({ args, changes, context, mailboxes }: Deployme
 /**
  * Puts a message that was set aside back into its mailbox. A message that is retried keeps the id of its turn, and so its asks and steps.
  */
-function queueAgain({ changes, mailboxes }: DeploymentParts, row: MessageRow): void {
+function queueAgain({ changes, mailboxes }: DeploymentParts, row: MessageRow, isForced?: true): void {
   const retried = { ...row, crashes: 0, timer: null, failingSince: null, error: null };
   changes.update(retried);
-  mailboxes.pushStored(retried, true);
+  mailboxes.pushStored(retried, true, isForced);
 }
 
 /** Discards a message that is still in its mailbox after a crash. Returns false if there is none with this number. */
@@ -64,7 +64,7 @@ export async function discardRetried(
 }
 
 /** @throws GridError NOT_FOUND */
-export async function resolveSetAside(parts: DeploymentParts, number: number, action: 'retry' | 'discard'): Promise<void> {
+export async function resolveSetAside(parts: DeploymentParts, number: number, action: Resolution): Promise<void> {
   const { args, changes } = parts;
   const [row] = await args.services.store.deploymentMessages(changes.owner, { which: 'set-aside', after: number - 1, limit: 1 });
   if (row?.number !== number) {
@@ -73,7 +73,7 @@ export async function resolveSetAside(parts: DeploymentParts, number: number, ac
     });
   }
   if (action === 'discard') changes.remove(row);
-  else queueAgain(parts, row);
+  else queueAgain(parts, row, action === 'force' || undefined);
 }
 
 export async function retryPage(parts: DeploymentParts, position: RetryPosition): Promise<Retried & { next: RetryPosition | null }> {

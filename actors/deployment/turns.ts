@@ -211,7 +211,9 @@ export class Turns {
   #crashed(entity: ActiveEntity, message: Message, crash: Crash): void {
     const { changes, context, mailboxes } = this.#parts;
     message.answers = [];
-    message.settle?.(crash);
+    message.isForced = undefined;
+    const isResumable = message.asJson && (message.isRetry || Boolean(message.run?.asked.size));
+    message.settle?.(isResumable ? { ...crash, isResumable } : crash);
     if (message.row !== null) {
       const recorded = message.hasSteps ? 'steps' : message.run?.earlier ? 'asks' : null;
       message.row = afterCrash(message.row, crash.message, context.clock.wall(), currentVersion(changes.row)?.retryForSeconds, recorded);
@@ -224,9 +226,9 @@ export class Turns {
     if (!leaves || typeof message.row?.timer !== 'string') this.#backOff(entity);
   }
 
-  #request(entity: ActiveEntity, message: Message, { kind, id, key, byPayload, ...sent }: Request): void {
+  #request(entity: ActiveEntity, message: Message, { kind, id, key, byPayload, isWarm, ...sent }: Request): void {
     const answer = (result: CallResult): void => addAnswer(message, key, answerOf(result));
-    const from = { entity, message, run: byPayload ? message.run : null };
+    const from = { entity, message, run: byPayload ? message.run : null, isWarm };
     this.#admission.arrive({ ...sent, key, to: { kind, id }, from, request: { hasUnstored: true }, answer });
   }
 }

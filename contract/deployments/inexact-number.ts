@@ -8,6 +8,7 @@ export function inexactNumberIn(payload: unknown): string | undefined {
     const text = String(payload);
     if (!Number.isFinite(Number(text))) return 'a number is too large for a double';
     const [, digits = '', fraction = '', exponent = '0'] = /^(-?\d+)(?:\.(\d+))?(?:e([+-]?\d+))?$/i.exec(text) ?? [];
+    if (Number(text) === 0 && /[1-9]/.test(digits + fraction)) return 'a number is too small for a double';
     // An exponent that leaves out digits, as in 6.02e23, claims no more precision than a double has.
     const isInteger = Number(exponent) >= 0 && Number(exponent) <= fraction.length && !/[1-9]/.test(fraction.slice(Number(exponent)));
     const isRounded =

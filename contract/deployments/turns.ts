@@ -40,13 +40,19 @@ export const EntityKind = z.strictObject({
 });
 export type EntityKind = z.infer<typeof EntityKind>;
 
+/** The position of a recorded result among those of the turn that has asked for it. */
+const Rank = z.number().int().min(0).optional();
+
 const Outcome = z.discriminatedUnion('type', [
-  /** `parts`: how many its handler has streamed to a client. `state`: the digest of the committed state, if a step has read it. */
+  /** `parts`: how many its handler has streamed to a client. `state`: the digest of the committed state, if a step may depend on it. */
   z.strictObject({
     type: z.literal('reply'),
     value: Value,
     parts: z.number().int().min(1).optional(),
     state: z.string().max(100).optional(),
+    rank: Rank,
+    /** The asked entity has changed nothing and waited for nothing, so the ask had no effect. */
+    isRead: z.literal(true).optional(),
   }),
   z.strictObject({
     type: z.literal('refusal'),
@@ -56,9 +62,19 @@ const Outcome = z.discriminatedUnion('type', [
     fix: ErrorText.optional(),
     retryAfterMs: z.number().optional(),
     thrown: Value.optional(),
+    rank: Rank,
+    /** The asked entity has changed nothing, or has set `retryAfterMs`. A retry asks it again, as after a crash. */
+    isTransient: z.literal(true).optional(),
   }),
   /** `thrown` is an error with its fields and cause. Only another entity gets it here, because the fields of an unexpected error may hold the deployment's secrets. */
-  z.strictObject({ type: z.literal('crash'), message: ErrorText, stack: ErrorText, thrown: Storable.max(MAX_THROWN_LENGTH).optional() }),
+  z.strictObject({
+    type: z.literal('crash'),
+    message: ErrorText,
+    stack: ErrorText,
+    thrown: Storable.max(MAX_THROWN_LENGTH).optional(),
+    /** The turn of a client's call has asks or steps, from which it continues if the call is repeated with its key. */
+    isResumable: z.literal(true).optional(),
+  }),
   /** The payload violates the message's schema, so the entity had no turn. */
   z.strictObject({ type: z.literal('invalid'), message: ErrorText, path: ErrorText }),
 ]);
@@ -70,13 +86,14 @@ export type Send = z.infer<typeof Send>;
 /**
  * An ask, which is delivered while its turn runs. A turn that runs again gives it the same key. With `byPayload` the key follows from the
  * payload. A retry need not repeat the other asks: those of `start`, and those of a worker up to 0.5.0, which counts them.
+ * With `isWarm` the entity ran before the turn, so its memory may hold replies for which a retry has to ask.
  */
-const Request = Send.extend({ key: z.string().max(1_000), byPayload: z.literal(true).optional() });
+const Request = Send.extend({ key: z.string().max(1_000), byPayload: z.literal(true).optional(), isWarm: z.literal(true).optional() });
 export type Request = z.infer<typeof Request>;
 
 /**
  * Looks up the record of a step, or with `outcome` stores it. A lookup that finds none is answered with a refusal. Without `step`, it stores
- * the failure of an ask or a step that the turn has handled. A retry need not repeat a step of `start`.
+ * the failure of an ask or a step that the turn has handled. A retry need not repeat a step `ofStart`, which precedes the handler.
  */
 const StepRequest = z.strictObject({
   key: Request.shape.key,
@@ -171,6 +188,8 @@ export interface Delivery {
   readonly asJson: boolean;
   /** The client also reads structured clones. */
   readonly isExact?: true | undefined;
+  /** An operator lets the turn differ from its earlier tries. */
+  readonly isForced?: true | undefined;
 }
 
 /** The work of one entity. It starts from `state` (null if it has none), or else continues from `tag`. */

@@ -3,8 +3,8 @@ import { ExactNumber, parseJson } from '../json-value.ts';
 
 /** Reads JSON without changing the digits of its numbers. */
 
-const LONG_NUMBER = /(?:^|[:,[])\s*-?\d[\d.]{15}/;
-const ESCAPE_QUOTE_OR_NUMBER = /\\.|"|-?\d[\d.]{15}[\d.eE+-]*/g;
+const LONG_NUMBER = /(?:^|[:,[])\s*-?\d(?:[\d.]{15}|[\d.]{0,14}[eE]-\d{3})/;
+const ESCAPE_QUOTE_OR_NUMBER = /\\.|"|-?\d(?:[\d.]{15}|[\d.]{0,14}[eE]-\d{3})[\d.eE+-]*/g;
 
 /** The fields of the model APIs that hold the client's own JSON. Numbers elsewhere, such as a seed, are doubles. */
 export const CLIENT_JSON = /^(arguments|input|parameters|input_schema|schema|format|documents|chat_template_kwargs)$/i;

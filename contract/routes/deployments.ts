@@ -202,7 +202,7 @@ export const DEPLOYMENT_ROUTES = {
     id: 'retrySetAside',
     summary: 'Queue one such message again',
     roles: SUBMITTERS,
-    query: OfTenant,
+    query: OfTenant.extend({ force: z.literal('true').optional() }),
     params: ByNumber,
     response: json<{ number: number }>(),
     audit: ['jobs', 'retry/retried a message of the deployment {target}'],

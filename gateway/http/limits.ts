@@ -25,8 +25,11 @@ export function bodyTooLarge(limit: number): GridError {
   return new GridError('TOO_LARGE', `the request body is larger than the limit of ${sizeText(limit)}`);
 }
 
-function parseAsJson(app: FastifyInstance, contentType: string, exactFields?: RegExp): void {
-  const parse = app.getDefaultJsonParser('error', 'error');
+/** What becomes of a body with `__proto__` or `constructor.prototype`. */
+type ReservedKeys = 'error' | 'ignore';
+
+function parseAsJson(app: FastifyInstance, contentType: string, exactFields?: RegExp, reservedKeys: ReservedKeys = 'error'): void {
+  const parse = app.getDefaultJsonParser(reservedKeys, reservedKeys);
   app.addContentTypeParser<string>(contentType, { parseAs: 'string' }, (request, body, done) => {
     // Some clients declare JSON and send no body.
     if (body === '') return done(null, undefined);
@@ -44,9 +47,9 @@ function parseAsJson(app: FastifyInstance, contentType: string, exactFields?: Re
  * Lets the routes of a scope accept JSON with the content type that `curl -d` or `fetch` sets by default, or with none. The numbers in
  * `exactFields`, by default schemas and tool calls, keep their digits.
  */
-export function acceptModelJson(scope: FastifyInstance, exactFields = CLIENT_JSON): void {
+export function acceptModelJson(scope: FastifyInstance, exactFields = CLIENT_JSON, reservedKeys?: ReservedKeys): void {
   scope.removeContentTypeParser(['text/plain', 'application/json']);
-  for (const contentType of ['application/json', '*']) parseAsJson(scope, contentType, exactFields);
+  for (const contentType of ['application/json', '*']) parseAsJson(scope, contentType, exactFields, reservedKeys);
 }
 
 /** Parses JSON bodies within the limits, and makes Fastify's own refusal of a large body name its limit. */

@@ -3,6 +3,7 @@ import { z } from 'zod';
 
 import { ASK, deploymentId, type DeploymentName as Named, summaryOf } from '#actors/deployment/deployment-service.ts';
 import { listEntities, listSetAside, readDeployment, readEntity, readLogs } from '#actors/deployment/deployment-views.ts';
+import type { Resolution } from '#actors/deployment/deployment.protocol.ts';
 import { EntityWatchers } from '#actors/deployment/entity-watchers.ts';
 import { requireOwner } from '#actors/services/ownership/require-owner.ts';
 import { admitBytes, fullTenants } from '#actors/services/storage/admit-bytes.ts';
@@ -99,13 +100,13 @@ export function deploymentRoutes(app: FastifyInstance, serve: Serve, args: Gatew
 
   serve('PUT /api/deployments/:name/retry', async (checked) => deployments.retryAll(await ownedBy(args, checked)));
 
-  async function resolveSetAside(checked: Checked<'PUT /api/deployments/:name/retry/:number'>, action: 'retry' | 'discard') {
+  async function resolveSetAside(checked: Checked<'DELETE /api/deployments/:name/set-aside/:number'>, action: Resolution) {
     const named = await ownedBy(args, checked);
     const { number } = checked.params;
     await deployments.routes((await deployments.find(named)).id).resolve({ number, action }, ASK);
     return { ...named, number };
   }
-  serve('PUT /api/deployments/:name/retry/:number', (checked) => resolveSetAside(checked, 'retry'));
+  serve('PUT /api/deployments/:name/retry/:number', (checked) => resolveSetAside(checked, checked.query.force ? 'force' : 'retry'));
   serve('DELETE /api/deployments/:name/set-aside/:number', (checked) => resolveSetAside(checked, 'discard'));
 
   entityRoutes(serve, args);
@@ -147,7 +148,8 @@ function entityRoutes(serve: Serve, args: GatewayArgs): void {
 function callRoutes(app: FastifyInstance, args: GatewayArgs): void {
   const { deployments } = args;
   const serve = createRouter(app, args);
-  acceptModelJson(app, /^payload$/);
+  // A payload becomes text again at once, so `__proto__` is a key like any other.
+  acceptModelJson(app, /^payload$/, 'ignore');
 
   /** Refuses the calls of a tenant whose storage quota is used up. Its entities get no turns, so the calls would only time out. */
   async function admit({ tenant }: Named): Promise<void> {

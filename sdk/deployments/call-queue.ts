@@ -32,7 +32,9 @@ type Send = (calls: readonly Call[], timeoutMs: number, signal: AbortSignal) => 
 /** Converts the error of a call. A refusal or a crash gives the same error as with an actor in this process. */
 function errorOf(error: NonNullable<CallOutcomes['outcomes'][number]['error']>): unknown {
   if (error.refusal !== undefined) return errorOfRefusal({ ...error, code: error.refusal });
-  return error.code === 'ENTITY_CRASHED' ? new Refusal('ACTOR_CRASHED', error.message) : errorOfProblem(error, '');
+  return error.code === 'ENTITY_CRASHED'
+    ? new Refusal('ACTOR_CRASHED', error.message, { ...(error.fix && { fix: error.fix }) })
+    : errorOfProblem(error, '');
 }
 
 /**

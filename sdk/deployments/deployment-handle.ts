@@ -84,7 +84,7 @@ export function deploymentHandle(
     deleteEntity: async (kind, id) => void (await client.deleteEntity(at, { kind, id })),
     logs: (after, entity) => client.deploymentLogs(at, after, entity),
     setAside: (after) => client.setAside(at, after),
-    retry: async (number) => void (await client.retryMessage(at, number)),
+    retry: async (number, options) => void (await client.retryMessage(at, number, options?.force)),
     retryAll: () => client.retryAllMessages(at),
     setLimits: (change) => client.setDeploymentLimits(at, change),
     discard: async (number) => void (await client.discardMessage(at, number)),

@@ -129,7 +129,8 @@ export interface Deployment extends EntityCalls {
   logs(after?: number, entity?: { readonly kind: string; readonly id: string }): Promise<DeploymentLogs>;
   /** The first 100 messages with a number above `after` that kept crashing their entities. */
   setAside(after?: number): Promise<SetAsideMessage[]>;
-  retry(number: number): Promise<void>;
+  /** With `force`, its next try may change or leave out earlier asks and steps, and use a step's result although the state has changed. */
+  retry(number: number, options?: { readonly force?: boolean | undefined }): Promise<void>;
   /** Retries all of them in their order. Those that find a full mailbox are `left`. */
   retryAll(): Promise<Retried>;
   /** Changes the limits on its stored entities and the bytes of their states; null removes one. It needs an admin key. */

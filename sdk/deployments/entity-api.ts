@@ -5,7 +5,7 @@ import type { Protocol } from '#runtime/actor/protocol.ts';
 import type { Ref } from '#runtime/actor/ref.ts';
 
 import type { Entity } from '../entities.ts';
-import { noteReadOfState, requireOutsideStep } from './entity-context.ts';
+import { requireOutsideStep } from './entity-context.ts';
 import type { LoadedKind } from './entity-kinds.ts';
 import { type EntityRef, entityRef } from './entity-ref.ts';
 import { afterDeletion, checkTimer } from './entity-rules.ts';
@@ -28,6 +28,7 @@ export interface EntityScope {
   readonly turn: () => OpenTurn;
   /** Notes that a method of the entity is about to reject. */
   readonly rejected: () => void;
+  readonly readState: () => void;
   readonly stop: () => void;
 }
 
@@ -86,7 +87,7 @@ export function entityOf(scope: EntityScope): Entity<unknown> {
   return {
     id,
     get state() {
-      noteReadOfState();
+      scope.readState();
       return scope.state.value;
     },
     get turnId() {

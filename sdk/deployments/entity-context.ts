@@ -5,7 +5,7 @@ export interface EntityContext {
   /** Crashes the entity, unless it has stopped since. The module's own code has none. */
   readonly crash?: (error: unknown) => void;
   /** The recorded step that is being computed. */
-  readonly step?: { readonly name: string; isOver: boolean; hasReadState: boolean };
+  readonly step?: { readonly name: string; isOver: boolean };
 }
 
 export const entityContext = new AsyncLocalStorage<EntityContext>();
@@ -18,23 +18,14 @@ export function crashEntityWith(error: unknown): boolean {
 }
 
 /** Runs the function of a recorded step. */
-export async function computeStep<T>(
-  name: string,
-  compute: () => T | Promise<T>,
-): Promise<{ readonly result: T; readonly hasReadState: boolean }> {
+export async function computeStep<T>(name: string, compute: () => T | Promise<T>): Promise<T> {
   const context = entityContext.getStore();
-  const step = { name, isOver: false, hasReadState: false };
+  const step = { name, isOver: false };
   try {
-    const result = await (context === undefined ? compute() : entityContext.run({ ...context, step }, compute));
-    return { result, hasReadState: step.hasReadState };
+    return await (context === undefined ? compute() : entityContext.run({ ...context, step }, compute));
   } finally {
     step.isOver = true;
   }
-}
-
-export function noteReadOfState(): void {
-  const { step } = entityContext.getStore() ?? {};
-  if (step !== undefined) step.hasReadState = true;
 }
 
 /** @throws inside a step, because a retried turn skips the step and would lose its effects */

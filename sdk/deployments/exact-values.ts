@@ -62,6 +62,23 @@ function hasProperties(part: object): boolean {
   return Object.keys(part).length > 0 || (types.isRegExp(part) && part.lastIndex !== 0);
 }
 
+/** `getOwnPropertyNames` would make a string of each index, which takes ten times as long as the clone of a long array. */
+function hasHiddenProperties(array: unknown[]): boolean {
+  const hasOnlyElements = (): boolean =>
+    inspect(array, {
+      showHidden: true,
+      maxArrayLength: 0,
+      depth: 0,
+      customInspect: false,
+      colors: false,
+      numericSeparator: false,
+      breakLength: Infinity,
+      compact: 3,
+    }).endsWith(`[length]: ${array.length} ]`);
+  if (array.length > 100 && hasOnlyElements()) return false;
+  return Object.getOwnPropertyNames(array).length > Object.keys(array).length + 1;
+}
+
 /** @param root the start of the path in an error, such as `state`. @throws TypeError for a part that would not be restored */
 export function contentsOf(value: unknown, root: string): Contents {
   const contents = { isJson: true, repairs: [] as Repair[] };
@@ -94,6 +111,7 @@ export function contentsOf(value: unknown, root: string): Contents {
 
   function visitPlain(part: object): void {
     if (Object.getOwnPropertySymbols(part).some((key) => isEnumerable(part, key))) refuse('an object with a symbol as a key');
+    if (Array.isArray(part) && hasHiddenProperties(part)) refuse('an array with a non-enumerable property');
     if (Array.isArray(part) && Object.values(part).length === part.length && !part.includes(undefined)) {
       for (let n = 0; n < part.length; n++) visitAt(n, part[n]);
       return;

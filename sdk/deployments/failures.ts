@@ -4,6 +4,7 @@ import { MAX_ERROR_LENGTH, MAX_THROWN_LENGTH } from '#contract/deployments/limit
 import type { Outcome } from '#contract/deployments/turns.ts';
 import { Refusal } from '#runtime/actor/errors.ts';
 
+import { withTemporalAdvice } from '../workers/missing-temporal.ts';
 import { contentsOf, sendable } from './exact-values.ts';
 import { decodeValue, encodeValue } from './message-values.ts';
 
@@ -47,7 +48,7 @@ export function crashOf(error: unknown): OutcomeOf<'crash'> {
   });
   const message = texts.map((one) => one.message).reduce((all, next) => (all.includes(next) ? all : `${all}: ${next}`));
   const stack = error instanceof Error ? texts.map((one) => one.stack).join('\ncaused by ') : '';
-  return { type: 'crash', message: truncated(message), stack: truncated(stack) };
+  return { type: 'crash', message: truncated(withTemporalAdvice(message)), stack: truncated(withTemporalAdvice(stack)) };
 }
 
 /** The cause of another entity's crash is as private as that of the called one. */

@@ -23,13 +23,13 @@ export class HandledFailures {
     return taken.map(({ key, outcome }) => ({ key, outcome }));
   }
 
-  /** The keys of the failures that are this error, one of its causes, or in an `AggregateError` among those. */
+  /** The keys of the failures that are this error, one of its causes, or in an `AggregateError` among those. A stored refusal stays, because it is a decision. */
   keysIn(thrown: unknown): string[] {
     const errors = new Set([thrown]);
     for (const error of errors) {
       if (error instanceof Error && 'cause' in error) errors.add(error.cause);
       if (error instanceof AggregateError) for (const one of error.errors) errors.add(one);
     }
-    return this.#all.flatMap(({ key, error }) => (errors.has(error) ? key : []));
+    return this.#all.flatMap(({ key, error, outcome }) => (errors.has(error) && !('isTransient' in outcome) ? key : []));
   }
 }

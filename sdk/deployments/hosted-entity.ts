@@ -1,7 +1,7 @@
 import type { Delivery, Outcome, Progress, Step, Turn } from '#contract/deployments/turns.ts';
 import { type Context, defineActor } from '#runtime/actor/actor.ts';
 import { ActorClosed, ActorCrashed, Refusal } from '#runtime/actor/errors.ts';
-import type { Clock, Host } from '#runtime/actor/host.ts';
+import type { Clock } from '#runtime/actor/host.ts';
 import { firstIssue } from '#runtime/actor/payload-schema.ts';
 import { ask, protocol } from '#runtime/actor/protocol.ts';
 import type { Ref } from '#runtime/actor/ref.ts';
@@ -13,8 +13,9 @@ import type { LoadedKind } from './entity-kinds.ts';
 import { crashOf, isFailedAsk, refusalOf, thrownOf, truncated } from './failures.ts';
 import { withParts } from './handler-parts.ts';
 import { decodeValue } from './message-values.ts';
-import { OpenTurn } from './open-turn.ts';
+import { OpenTurn, type TurnHost } from './open-turn.ts';
 import { SavedState } from './saved-state.ts';
+import { defaultsIn, withDefaults } from './schema-defaults.ts';
 import { type Audience, encodeFor } from './turn-parts.ts';
 
 /** Every message is an ask here, so that the end of a tell's handler is known too. */
@@ -26,8 +27,7 @@ const MAX_REPORTED_TELLS = 2_000;
 /** The allowance in a report for one tell or timer, besides its payload. */
 const EFFECT_OVERHEAD_BYTES = 700;
 
-export interface Worker {
-  readonly host: Host;
+export interface Worker extends TurnHost {
   /** The clock that the entities see. */
   readonly clock: Clock;
   readonly system: System;
@@ -39,8 +39,8 @@ export interface Worker {
   /** Runs the user's code, so that what it prints is attributed to the entity. */
   readonly as: <T>(entity: string, run: () => T) => T;
   readonly log: (text: string) => void;
-  /** A turn has ended, has made a request, or has a new part. */
-  readonly progressed: () => void;
+  /** By kind and message: whether any of its turns in this worker had asks or steps. */
+  readonly makesRequests: Map<string, boolean>;
 }
 
 /** This error does not depend on the entity's id or state. */
@@ -59,6 +59,8 @@ export class HostedEntity {
   #state: SavedState | null = null;
   #turn: OpenTurn | null = null;
   #stopsAfterTurn = false;
+  /** Its `start` has read the state, and so may keep it in variables. */
+  #hasCopyOfState = false;
   #queue: Delivery[] = [];
   #isRunning = false;
   #endedTurns: Turn[] = [];
@@ -155,7 +157,7 @@ export class HostedEntity {
     const { host, progressed } = this.#worker;
     for (let message = this.#queue.shift(), given = answers; message !== undefined; message = this.#queue.shift(), given = []) {
       const audience = this.#audienceOf(message);
-      const turn = new OpenTurn(host, progressed, audience, message.turnId, this.saved);
+      const turn = new OpenTurn(this.#worker, audience, message, this.saved);
       turn.answer(given);
       this.#turn = turn;
       const outcome = await this.#outcomeOf(message, turn, audience, turnMs);
@@ -205,10 +207,17 @@ export class HostedEntity {
       const { message, path } = firstIssue(checked.issues);
       return { type: 'invalid', message: truncated(message), path: truncated(path) };
     }
+    const defaults = defaultsIn(value, checked.value);
+    // Waiting for the stored defaults would cost each turn a commit of its own, and only one with asks or steps needs them.
+    const isNeeded = this.#worker.makesRequests.get(`${this.#step.kind}\0${name}`) !== false;
+    if (defaults !== undefined) turn.setDefaults(defaults);
+    const payload = defaults !== undefined && isNeeded ? withDefaults(checked.value, await turn.storedDefaults()) : checked.value;
     if (this.#turn !== turn) throw new Error('the turn has ended while its payload was checked');
     turn.isStarting = this.#ref === null;
+    turn.isWarm = !turn.isStarting;
+    turn.hasReadState = turn.isWarm && this.#hasCopyOfState && audience === 'nobody';
     this.#ref ??= this.#spawn(kind);
-    const handled = this.#ref.turn({ name, payload: checked.value }, { timeoutMs: turnMs + 1_000 });
+    const handled = this.#ref.turn({ name, payload }, { timeoutMs: turnMs + 1_000 });
     this.#worker.handlers.open += 1;
     const outcome = await handled
       .finally(() => (this.#worker.handlers.open -= 1))
@@ -217,12 +226,14 @@ export class HostedEntity {
           type: 'reply',
           value: audience === 'nobody' ? '' : encodeFor(audience, reply, 'reply'),
           ...(turn.parts.count > 0 && { parts: turn.parts.count }),
+          ...(audience === 'entity' && !turn.hasWaited && !turn.hasEffects && { isRead: true }),
         }),
         (error: unknown): Outcome => {
           if (error instanceof ActorCrashed) throw error.cause;
           // Nobody could be told of the refusal of a tell or a timer.
           if (!Refusal.is(error) || error instanceof ActorClosed || isFailedAsk(error) || audience === 'nobody') throw error;
-          return refusalOf(error, audience);
+          const isTransient = audience === 'entity' && (!turn.hasEffects || Number.isFinite(error.retryAfterMs));
+          return { ...refusalOf(error, audience), ...(isTransient && { isTransient }) };
         },
       );
     await turn.answered();
@@ -231,6 +242,9 @@ export class HostedEntity {
 
   #end({ name }: Delivery, turn: OpenTurn, outcome: Outcome): void {
     const { state, tells, timers, bytes, parts, isDeleted } = turn;
+    const { makesRequests } = this.#worker;
+    const message = `${this.#step.kind}\0${name}`;
+    if (turn.hasRequests || outcome.type === 'reply') makesRequests.set(message, turn.hasRequests || makesRequests.get(message) === true);
     this.#turn = null;
     this.#state?.endTurn();
     if (outcome.type === 'crash' || isDeleted || this.#stopsAfterTurn) this.#stop();
@@ -270,6 +284,7 @@ export class HostedEntity {
     const own = { crash: (error: unknown) => (this.#ref === ref ? this.crashed(error) : this.#logCrash('after its end', crashOf(error))) };
     const within = <T>(run: () => T): T => as(this.name, () => entityContext.run(own, run));
     this.#state = new SavedState(this.saved);
+    this.#hasCopyOfState = false;
     const scope: EntityScope = {
       kinds,
       kind,
@@ -282,6 +297,13 @@ export class HostedEntity {
         throw new Error(`${this.name} is not handling a message: a deployed entity saves, sends and sets timers only during a turn`);
       },
       rejected: () => void (this.#turn && (this.#turn.mayHaveRejected = true)),
+      readState: () => {
+        const turn = this.#turn;
+        if (this.#ref !== ref || turn === null) return;
+        this.#hasCopyOfState ||= turn.isStarting;
+        // Other turns routinely precede the retry of an ask, but that of a stored message only if it was set aside.
+        turn.hasReadState ||= !turn.isStarting || turn.audience === 'nobody';
+      },
       stop: () => {
         if (this.#ref !== ref) return;
         if (this.#turn === null) this.#stop();
@@ -297,7 +319,12 @@ export class HostedEntity {
         const handlers = started as Readonly<Record<string, (payload: unknown) => unknown>>;
         const missing = kind.actor.protocol.kinds.find((name) => typeof handlers?.[name] !== 'function');
         if (missing !== undefined) throw new MissingHandler(`start returned no handler for '${missing}'`);
-        return { turn: ({ name, payload }) => within(() => withParts(handlers[name]?.(payload), () => scope.turn().parts)) };
+        return {
+          turn: ({ name, payload }) => {
+            this.#turn?.watchForWait();
+            return within(() => withParts(handlers[name]?.(payload), () => scope.turn().parts));
+          },
+        };
       },
     });
     const ref: Ref<typeof Hosted> = system.spawn({ actor, restart: 'temporary' });

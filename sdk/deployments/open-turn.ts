@@ -1,5 +1,5 @@
 import { MAX_OPEN_ASKS, MAX_TURN_BYTES, MAX_TURN_EFFECTS, storedKey } from '#contract/deployments/limits.ts';
-import type { Outcome, Progress, Request, Send, Step, StepRequest, Turn } from '#contract/deployments/turns.ts';
+import type { Delivery, Outcome, Progress, Request, Send, Step, StepRequest, Turn } from '#contract/deployments/turns.ts';
 import { Refusal } from '#runtime/actor/errors.ts';
 import type { Host } from '#runtime/actor/host.ts';
 import { askAfterTell } from '#runtime/cluster/ask-graph.ts';
@@ -9,16 +9,35 @@ import { repeatedStep } from './entity-rules.ts';
 import { digestOf, fromClone } from './exact-values.ts';
 import { crashOf, errorOfAsk, errorOfRefusal, outcomeOfStep, thrownOf } from './failures.ts';
 import { HandledFailures } from './handled-failures.ts';
-import { decodeValue } from './message-values.ts';
+import { decodeValue, encodeValue } from './message-values.ts';
+import { ResultOrder } from './result-order.ts';
+import type { Defaults } from './schema-defaults.ts';
 import { type Audience, TurnParts } from './turn-parts.ts';
+
+const DEFAULTS_KEY = '\ndefaults';
+
+export interface TurnHost {
+  readonly host: Host;
+  /** A turn has ended, has made a request, or has a new part. */
+  readonly progressed: () => void;
+  /** Whether the user's code in this worker waits for a timer, a socket or the like. */
+  readonly hasPendingWork: () => boolean;
+}
 
 /** What an entity has done in its current turn. Only its asks, steps and yielded values leave the worker before the turn has ended. */
 export class OpenTurn {
   readonly id: string;
+  readonly audience: Audience;
   state: Uint8Array | undefined;
   isDeleted = false;
   /** The entity's `start` is running, whose asks depend on when the entity was last stopped. */
   isStarting = false;
+  /** The entity was running before this turn. */
+  isWarm = false;
+  /** The results of its further steps may depend on the state. */
+  hasReadState = false;
+  /** The handler has waited for more than promises, such as for a request to an outside service. Only known for an entity's ask. */
+  hasWaited = false;
   /** After a crash, the keys of the asks and steps whose failures have caused it. */
   rethrown: string[] | null = null;
   /** A promise that the handler got from the entity may have been rejected. */
@@ -33,7 +52,10 @@ export class OpenTurn {
   fail: (error: unknown) => void = () => {};
   readonly #host: Host;
   readonly #committed: Uint8Array | null;
+  readonly #isForced: boolean;
   readonly #onRequest: () => void;
+  readonly #order: ResultOrder;
+  readonly #timedOut = new Set<string>();
   readonly #answers = new Map<string, Outcome>();
   readonly #awaited = new Map<string, (outcome: Outcome) => void>();
   /** How often the turn has made each ask, and begun each step. */
@@ -50,25 +72,83 @@ export class OpenTurn {
   /** The turn has made no ask since the report from which `#held` follows. Another ask may release them. */
   #isHeldCurrent = false;
   #onAnswered: (() => void) | undefined;
+  /** The defaults that the handler has got, until they are stored. */
+  #defaults: Defaults | undefined;
+  #checkOfDefaults: Promise<void> | undefined;
+  #stateDigest: string | undefined;
 
   /** @param committed the state with which the turn begins */
-  constructor(host: Host, onRequest: () => void, audience: Audience, id: string, committed: Uint8Array | null = null) {
+  constructor(
+    { host, progressed, hasPendingWork }: TurnHost,
+    audience: Audience,
+    { turnId, isForced }: Pick<Delivery, 'turnId' | 'isForced'>,
+    committed: Uint8Array | null,
+  ) {
     this.#committed = committed;
-    this.id = id;
-    this.parts = new TurnParts(audience, onRequest);
+    this.#isForced = isForced === true;
+    this.id = turnId;
+    this.audience = audience;
+    this.parts = new TurnParts(audience, progressed);
     this.#host = host;
-    this.#onRequest = onRequest;
+    this.#onRequest = progressed;
+    this.#order = new ResultOrder(
+      host.scheduler,
+      () => this.#awaitsOnlyHeld && !hasPendingWork(),
+      () => {
+        this.#onAnswered?.();
+        progressed();
+      },
+    );
     this.failure = new Promise((resolve) => void (this.fail = (error) => resolve({ error })));
   }
 
-  /** Whether a request of this turn has no answer yet. */
+  /** Whether the turn waits for the answer to a request. */
   get waits(): boolean {
-    return this.#awaited.size > 0;
+    return this.#awaited.size > 0 && !this.#order.isDelivering;
   }
 
   /** Whether the coordinator holds all requests of this turn, and at least one. */
   get isHeld(): boolean {
-    return this.waits && this.#isHeldCurrent && [...this.#awaited.keys()].every((key) => this.#held.has(key));
+    return this.waits && this.#isHeldCurrent && this.#order.isIdle && this.#awaitsOnlyHeld;
+  }
+
+  get #awaitsOnlyHeld(): boolean {
+    return [...this.#awaited.keys()].every((key) => this.#held.has(key));
+  }
+
+  /** Whether the turn has begun an ask or a step. */
+  get hasRequests(): boolean {
+    return this.#counts.size > 0;
+  }
+
+  get hasEffects(): boolean {
+    return this.hasRequests || this.state !== undefined || this.isDeleted || this.tells.length + this.timers.size > 0;
+  }
+
+  /** Call it when the handler begins. A tick that a microtask queues runs after all microtasks, and before any I/O. */
+  watchForWait(): void {
+    if (this.audience === 'entity') queueMicrotask(() => process.nextTick(() => void (this.hasWaited = true)));
+  }
+
+  /** They are stored before the first ask or step at the latest. */
+  setDefaults(defaults: Defaults): void {
+    this.#defaults = defaults;
+  }
+
+  /** Stores the defaults, and resolves to them or to those of an earlier try. Defaults above the size limit of a reply are not stored. */
+  async storedDefaults(): Promise<Defaults> {
+    const defaults = this.#defaults ?? { parts: [] };
+    this.#defaults = undefined;
+    let value: string;
+    try {
+      value = encodeValue(defaults, 'payload');
+    } catch {
+      return defaults;
+    }
+    this.#reserveRequest(value.length);
+    const request = { key: DEFAULTS_KEY, step: 'defaults', outcome: { type: 'reply', value }, ofStart: true } as const;
+    const stored = await this.#request(storedKey(DEFAULTS_KEY), value.length, () => this.#stepRequests.push(request));
+    return stored.type === 'reply' && stored.value !== value ? (decodeValue(stored.value) as Defaults) : defaults;
   }
 
   /** The error of the first ask that is held as a possibly changed one. */
@@ -121,27 +201,35 @@ export class OpenTurn {
       message: `${target} did not answer '${send.message}' within ${timeoutMs} ms`,
     } as const;
     if (!(timeoutMs > 0)) throw new Refusal(timeoutRefusal.code, timeoutRefusal.message);
-    this.#reserveRequest(send.payload.length);
     const { isStarting } = this;
     const key = this.#keyOf(`${isStarting ? '\nstart\n' : ''}${send.kind}\n${send.id}\n${send.message}\n${digest}`);
+    if (this.#defaults ?? this.#checkOfDefaults) await this.#checkDefaults();
+    this.#reserveRequest(send.payload.length);
     this.#stepRequests.push(...this.#failures.take(this.#failures.count));
     this.#isHeldCurrent = false;
     const startTimer = () =>
-      this.#host.scheduler.after(timeoutMs, () => void (this.#held.has(key) || this.answer([[key, timeoutRefusal]])));
+      this.#host.scheduler.after(timeoutMs, () => {
+        if (this.#held.has(key) || !this.#awaited.has(key)) return;
+        this.answer([[key, timeoutRefusal]]);
+        this.#timedOut.add(key);
+      });
     let timer = startTimer();
     this.#restarts.set(key, () => {
       timer.cancel();
       timer = startTimer();
     });
     const outcome = await this.#request(key, send.payload.length, () =>
-      this.#requests.push({ ...send, key, ...(!isStarting && { byPayload: true }) }),
+      this.#requests.push({ ...send, key, ...(!isStarting && { byPayload: true }), ...(this.isWarm && { isWarm: true }) }),
     );
     timer.cancel();
     this.#restarts.delete(key);
     if (outcome.type === 'reply') return decodeValue(outcome.value);
     const error = errorOfAsk(target, send.message, outcome);
-    // An ask that has timed out may still get an outcome, a withdrawn one was never sent, and an entity's refusal is stored already.
-    const isLost = outcome.type !== 'refusal' || (outcome.thrown === undefined && ['MAILBOX_FULL', 'ASK_CYCLE'].includes(outcome.code));
+    // An ask that has timed out may still get an outcome, a withdrawn one was never sent, and an entity's lasting refusal is stored already.
+    const isLost =
+      outcome.type !== 'refusal' ||
+      outcome.isTransient ||
+      (outcome.thrown === undefined && ['MAILBOX_FULL', 'ASK_CYCLE'].includes(outcome.code));
     if (isLost && !isStarting) this.#failures.add(key, error, outcome);
     throw error;
   }
@@ -164,10 +252,10 @@ export class OpenTurn {
     for (const [key, outcome] of answers) {
       const settle = this.#awaited.get(key);
       this.#awaited.delete(key);
-      if (settle === undefined) this.#answers.set(key, outcome);
-      else settle(outcome);
+      if (settle !== undefined || this.#timedOut.has(key)) this.#deliver(outcome, settle);
+      else this.#answers.set(key, outcome);
     }
-    if (!this.waits) this.#onAnswered?.();
+    this.#onAnswered?.();
   }
 
   /** After a crash, resolves when the steps that have begun are stored or have failed, so that a retry does not repeat one that could end. */
@@ -178,10 +266,13 @@ export class OpenTurn {
 
   /** Resolves when all asks and steps of the turn have ended, including those that its handler did not await. */
   async answered(): Promise<void> {
-    for (let ended = 0; this.waits || ended !== this.#steps.size;) {
+    const isBusy = (): boolean => this.#awaited.size > 0 || !this.#order.isIdle;
+    for (let ended = 0; isBusy() || ended !== this.#steps.size;) {
       ended = this.#steps.size;
-      await Promise.allSettled(this.#steps.values());
-      if (this.waits) await new Promise<void>((resolve) => void (this.#onAnswered = resolve));
+      await Promise.allSettled([this.#checkOfDefaults, ...this.#steps.values()]);
+      if (isBusy()) await new Promise<void>((resolve) => void (this.#onAnswered = resolve));
+      // An ask that waits for the defaults is made first.
+      await Promise.allSettled([this.#checkOfDefaults]);
       this.mayHaveRejected = true;
     }
     // Node reports a rejection that nothing handles only after the microtasks, and it must crash this turn.
@@ -204,28 +295,29 @@ export class OpenTurn {
   }
 
   async #runStep(step: string, compute: () => unknown): Promise<unknown> {
-    this.#reserveRequest(0);
     const key = this.#keyOf(`\nstep\n${step}`);
+    if (this.#defaults ?? this.#checkOfDefaults) await this.#checkDefaults();
+    this.#reserveRequest(0);
     const ofStart = this.isStarting && { ofStart: true as const };
     const failuresBefore = this.#failures.count;
     let outcome = await this.#request(key, 0, () => this.#stepRequests.push({ key, step }));
     if (outcome.type === 'refusal') {
       if (this.rethrown !== null) throw new Error('the turn has crashed');
-      const { result, hasReadState } = await computeStep(step, compute).catch((error: unknown) => {
+      const result = await computeStep(step, compute).catch((error: unknown) => {
         this.#failures.add(key, error, { ...crashOf(error), stack: '', ...thrownOf(error) });
         throw error;
       });
       const encoded = outcomeOfStep(step, result);
-      const given = hasReadState && encoded.type === 'reply' ? { ...encoded, state: this.#stateDigest() } : encoded;
+      const given = this.hasReadState && encoded.type === 'reply' ? { ...encoded, state: this.#digestOfState() } : encoded;
       const bytes = given.type === 'reply' ? given.value.length : 0;
       this.#reserveRequest(bytes);
       this.#stepRequests.push(...this.#failures.take(failuresBefore));
       outcome = await this.#request(storedKey(key), bytes, () => this.#stepRequests.push({ key, step, outcome: given, ...ofStart }));
     }
-    if (outcome.type === 'reply' && outcome.state !== undefined && outcome.state !== this.#stateDigest())
-      throw new Error(
-        `the step '${step}' has read a state that other turns have changed since: discard the message, and send what is still needed`,
-      );
+    if (outcome.type === 'reply' && outcome.state !== undefined && !this.#isForced && outcome.state !== this.#digestOfState()) {
+      const fix = 'discard the message, or use its result anyway with `corpgrid deployments retry NAME NUMBER --force`';
+      this.#crash(`the step '${step}' may depend on a state that other turns have changed since: ${fix}`);
+    }
     if (outcome.type === 'reply') return decodeValue(outcome.value);
     if (outcome.type !== 'crash') throw Object.assign(new TypeError(outcome.message), { path: outcome.path });
     const error = decodeValue(outcome.thrown ?? '') ?? new Error(outcome.message);
@@ -233,8 +325,29 @@ export class OpenTurn {
     throw error;
   }
 
-  #stateDigest(): string {
-    return digestOf(this.#committed && fromClone(this.#committed), 'kept');
+  /** Stores the defaults of a handler that has begun without them. */
+  #checkDefaults(): Promise<void> {
+    const used = this.#defaults;
+    return (this.#checkOfDefaults ??= this.storedDefaults().then((stored) => {
+      if (stored !== used && digestOf(stored, 'kept') !== digestOf(used, 'kept'))
+        this.#crash('the turn has begun with other defaults than its earlier try: the next try gets those');
+    }));
+  }
+
+  /** The handler must not take this error for the failure of an ask or a step, and compensate it. */
+  #crash(message: string): never {
+    const error = new Error(message);
+    this.fail(error);
+    throw error;
+  }
+
+  #digestOfState(): string {
+    return (this.#stateDigest ??= digestOf(this.#committed && fromClone(this.#committed), 'kept'));
+  }
+
+  #deliver(outcome: Outcome, settle?: (outcome: Outcome) => void): void {
+    if ('rank' in outcome && outcome.rank !== undefined) this.#order.add(outcome.rank, () => settle?.(outcome));
+    else settle?.(outcome);
   }
 
   #keyOf(name: string): string {
@@ -249,7 +362,7 @@ export class OpenTurn {
     if (known !== undefined) {
       this.bytes -= reservedBytes;
       this.#reused.push(key);
-      return Promise.resolve(known);
+      return new Promise((resolve) => this.#deliver(known, resolve));
     }
     return new Promise((resolve) => {
       this.#awaited.set(key, resolve);

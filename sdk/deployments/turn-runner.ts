@@ -32,7 +32,6 @@ export class TurnRunner {
   readonly trial: VersionTrial;
   readonly #worker: Worker;
   readonly #id: string;
-  readonly #hasPendingWork: () => boolean;
   /** The least recently used first. */
   readonly #entities = new Map<string, HostedEntity>();
   #tags = 0;
@@ -45,18 +44,20 @@ export class TurnRunner {
     // The worker's own timers are no pending work of the entity that has caused them.
     const after: Host['scheduler']['after'] = (ms, run) => entityContext.exit(() => given.scheduler.after(ms, run));
     const host = { ...given, scheduler: { ...given.scheduler, after } };
-    this.#hasPendingWork = hasPendingWork;
     const running = new Map<string, HostedEntity>();
     const system = createSystem({ name: 'entities', host, onCrash: ({ path, error }) => running.get(path)?.crashed(error) });
     const wall = (): number => host.clock.wall();
     const clock = { wall, now: () => (this.#clockOffset === undefined ? wall() : host.clock.now() + this.#clockOffset) };
+    const handlers = { open: 0 };
     this.#worker = {
       host,
       clock,
       system,
       kinds: kindsOf(module),
       running,
-      handlers: { open: 0 },
+      handlers,
+      hasPendingWork: () => system.timers() > handlers.open || hasPendingWork(),
+      makesRequests: new Map(),
       as,
       log,
       progressed: () => this.#onProgress(),
@@ -106,8 +107,7 @@ export class TurnRunner {
   /** Entities share the module's locks and connections, so any timer, request or turn in the worker may yet lead to a repeated ask. */
   #withdrawIfDeadlocked(): void {
     const turns = [...this.#entities.values()].flatMap(({ turn }) => turn ?? []);
-    const hasTimers = this.#worker.system.timers() > this.#worker.handlers.open;
-    if (!hasTimers && turns.every(({ isHeld }) => isHeld) && !this.#hasPendingWork()) for (const turn of turns) turn.withdrawHeld();
+    if (turns.every(({ isHeld }) => isHeld) && !this.#worker.hasPendingWork()) for (const turn of turns) turn.withdrawHeld();
   }
 
   #entityOf(step: Step): HostedEntity | 'unknown' {

@@ -57,7 +57,7 @@ export class VersionTrial {
 
   async #start(entity: HostedEntity, kind: LoadedKind, limitMs: number): Promise<{ readonly error: unknown } | null> {
     const { host, log } = this.#worker;
-    const turn = new OpenTurn(host, () => {}, 'nobody', 'trial');
+    const turn = new OpenTurn(this.#worker, 'nobody', { turnId: 'trial' }, null);
     const hang = (): Promise<never> => new Promise(() => void this.blocked());
     Object.assign(turn, { ask: hang, once: hang });
     const givenUp = new Promise<'given up'>((resolve) => void (this.#giveUp = () => resolve('given up')));

@@ -2,6 +2,7 @@ import { read, writeSync } from 'node:fs';
 import { pathToFileURL } from 'node:url';
 import { inspect, promisify } from 'node:util';
 import { runInNewContext } from 'node:vm';
+import { withTemporalAdvice } from './missing-temporal.ts';
 
 /**
  * The worker's side of the worker protocol (docs/reference/workers.md). This file runs in the sandbox, so it imports nothing of CorpGrid.
@@ -69,6 +70,6 @@ function describeLoadError(error: unknown): string {
 
 export async function failToStart(error: unknown): Promise<never> {
   await flushOutput();
-  send({ type: 'error', message: describeLoadError(error).slice(0, 2000) });
+  send({ type: 'error', message: withTemporalAdvice(describeLoadError(error)).slice(0, 2000) });
   process.exit(1);
 }

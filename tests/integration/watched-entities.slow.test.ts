@@ -28,7 +28,7 @@ const MODULE = `
   const strayed = {};
   strayed.promise = new Promise((resolve) => (strayed.resolve = resolve));
   export const orders = defineActor({
-    protocol: protocol('order', { put: ask(), add: ask(positive), refuse: ask(), pay: ask(), variables: ask(), track: ask(), outlast: ask(), retry: tell(), read: ask(), forget: ask() }),
+    protocol: protocol('order', { put: ask(), add: ask(positive), refuse: ask(), pay: ask(), variables: ask(), track: ask(), outlast: ask(), retry: tell(), read: ask(), forget: ask(), show: ask(), prefetch: ask(), flush: ask() }),
     start: (context, entity) => ({
       put: (value) => entity.save(value),
       read: () => entity.state,
@@ -49,6 +49,13 @@ const MODULE = `
       },
       variables: () => [process.env.A ?? null, process.env.B ?? null],
       track() { void strayed.promise.then(() => { throw new Error('the ping failed'); }); },
+      show: (value) => (Object.is(value, -0) ? '-0' : Object.keys(value)),
+      prefetch() { void new Promise((resolve, reject) => (strayed.reject = reject)); },
+      async flush() {
+        await entity.get(orders.protocol, 'prefetcher').prefetch();
+        strayed.reject(new Error('no such key'));
+        return entity.get(orders.protocol, 'other').variables().then(() => 'unharmed');
+      },
       async outlast() {
         await entity.get(orders.protocol, 'tracker').track();
         strayed.resolve();
@@ -168,6 +175,9 @@ it('answers plain HTTP with a date as text, 400 for a bad payload, and the detai
   expect(await post('add', '{"payload":1}')).toEqual([200, { reply: '1970-01-01T00:00:00.001Z' }]);
   for (const body of ['{}', '{"payload":1e999}', '{"payload":12345678901234567891}'])
     expect(await post('add', body)).toMatchObject([400, { code: 'BAD_REQUEST', path: 'payload' }]);
+  expect(await post('show', '{"payload":-0.0}')).toEqual([200, { reply: '-0' }]);
+  expect(await post('show', '{"payload":{"__proto__":1}}')).toEqual([200, { reply: ['__proto__'] }]);
+  expect(await post('show', '{"payload":1e-400}')).toMatchObject([400, { path: 'payload' }]);
   expect(await post('refuse', '{}')).toMatchObject([422, { refusal: 'LIMITED', retryAfterMs: 3_000, fix: 'wait' }]);
   const typed = await grid.corpgrid('deployments', 'call', 'shop', 'order', 'c', 'add', '12345678901234567891');
   expect(typed.stderr).toContain('would be rounded');
@@ -178,6 +188,8 @@ it('a stray error crashes only the entity that caused it', async () => {
   expect(await shop.call('order', 'd', 'outlast')).toBe('unharmed');
   const logOf = async (): Promise<string> => (await shop.logs()).entries.map(({ text }) => text).join('');
   await expect.poll(logOf).toContain('[order/tracker] crashed between turns: Error: the ping failed');
+  expect(await shop.call('order', 'd', 'flush')).toBe('unharmed');
+  await expect.poll(logOf).toContain('[order/prefetcher] crashed between turns: Error: no such key');
 });
 
 it('a deploy inherits and prints the earlier flags until --reset, but not a colleague’s paths and variables', async () => {

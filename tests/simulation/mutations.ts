@@ -190,7 +190,7 @@ export const MUTATIONS: readonly KnownMutation[] = [
     world: 'bank',
     seed: 1,
     file: 'actors/deployment/earlier-asks.ts',
-    find: 'ask.digest === digest && !asked.has(ask.key)',
+    find: 'ask.digest.startsWith(digest) && !asked.has(ask.key)',
     replace: 'false',
   },
   {

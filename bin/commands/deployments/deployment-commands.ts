@@ -107,14 +107,15 @@ async function logs(name: string, kind: string | undefined, id: string | undefin
   }
 }
 
-async function retry(name: string, given: string | undefined, options: Options<{ all?: true }>): Promise<void> {
+async function retry(name: string, given: string | undefined, options: Options<{ all?: true; force?: true }>): Promise<void> {
+  if (options.force && options.all) throw new GridError('BAD_REQUEST', '--force needs the number of one message');
   if ((given === undefined) === (options.all === undefined)) {
     const fix = `\`${CLI} deployments show ${name}\` lists the numbers`;
     throw new GridError('BAD_REQUEST', 'expected either the number of a message or --all', { fix });
   }
   if (given !== undefined) {
     const number = parseWhole(given, 'number', 1, Number.MAX_SAFE_INTEGER);
-    await handleOf(name, options).retry(number);
+    await handleOf(name, options).retry(number, options);
     return printOutcome(options, { name, number }, `message ${number} was queued again`);
   }
   const { retried, left } = await handleOf(name, options).retryAll();
@@ -199,6 +200,7 @@ export function deploymentCommands(program: Command): void {
 
   add('retry <name> [number]', 'queue a message that was set aside again')
     .option('--all', 'all such messages, in their order')
+    .option('--force', 'let its next try differ from the asks and steps of its earlier ones')
     .action(retry);
 
   add('discard <name> <number>', 'delete a message that was set aside, or a tell that is being retried').action(

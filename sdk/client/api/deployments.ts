@@ -40,8 +40,11 @@ export function deploymentRoutes({ call, open }: RouteCalls) {
       call('GET /api/deployments/:name/logs', { params: at, query: { tenant: at.tenant, after, kind: entity?.kind, id: entity?.id } }),
     setAside: (at: DeploymentAddress, after?: number) =>
       call('GET /api/deployments/:name/set-aside', { params: at, query: { tenant: at.tenant, after } }),
-    retryMessage: (at: DeploymentAddress, number: number) =>
-      call('PUT /api/deployments/:name/retry/:number', { params: { ...at, number }, query: { tenant: at.tenant } }),
+    retryMessage: (at: DeploymentAddress, number: number, force = false) =>
+      call('PUT /api/deployments/:name/retry/:number', {
+        params: { ...at, number },
+        query: { tenant: at.tenant, force: force ? 'true' : undefined },
+      }),
     retryAllMessages: (at: DeploymentAddress) => call('PUT /api/deployments/:name/retry', named(at)),
     setDeploymentLimits: (at: DeploymentAddress, change: LimitsChange) =>
       call('PUT /api/deployments/:name/limits', { ...named(at), body: change }),

@@ -283,7 +283,7 @@ export const ROUTES: Readonly<Record<string, Row>> = {
   'GET /api/deployments/:name/set-aside': { ...deployed, query: { tenant: TENANT, after: '0' } },
   'PUT /api/deployments/:name/limits': { ...deployed, access: 'admin', body: { entities: 1_000, bytes: null } },
   'PUT /api/deployments/:name/retry': deployed,
-  'PUT /api/deployments/:name/retry/:number': { ...deployed, status: 404 },
+  'PUT /api/deployments/:name/retry/:number': { ...deployed, query: { tenant: TENANT, force: 'true' }, status: 404 },
   'DELETE /api/deployments/:name/set-aside/:number': { ...deployed, status: 404 },
   'GET /api/deployments/:name/entities': { ...deployed, query: { tenant: TENANT, kind: 'cart', prefix: 'a', afterKind: 'cart', afterId: 'a', limit: '10' } },
   'GET /api/deployments/:name/entities/:kind/:id': { ...deployed, status: 404 },

@@ -230,7 +230,7 @@ it('does not commit the result of a step that has read a state which has changed
   await grid.advance(60_000);
   expect([await saved(), await grid.setAside()]).toMatchObject([
     [1],
-    [{ error: expect.stringContaining("the step 'copy' has read a state") }],
+    [{ error: expect.stringContaining("the step 'copy' may depend on a state") }],
   ]);
 });
 

@@ -6,6 +6,7 @@ import { z } from 'zod';
 import { inexactNumberIn } from '#contract/deployments/inexact-number.ts';
 import { parseExactJson } from '#contract/inference/exact-json.ts';
 import { ask, createSystem, defineActor, type Entity, protocol, Refusal, stream, tell } from '#sdk/actors.ts';
+import { crashOf } from '#sdk/deployments/failures.ts';
 import { hostedDeployment } from '#tests/support/hosted-deployment.ts';
 import { deployForTest } from '#tests/support/test-deployment.ts';
 
@@ -156,10 +157,16 @@ it('fails a turn whose reply JSON would falsify, and refuses a number that JSON 
   expect(await call('a', 'read')).toEqual({ reply: 2 });
 });
 
-it('refuses a rounded integer in any notation', () => {
+it('refuses a rounded integer in any notation, and a number that would become 0', () => {
   const isRefused = (json: string): boolean => inexactNumberIn(parseExactJson(json)) !== undefined;
-  expect(['9007199254740993', '9007199254740993.0', '9.007199254740993e15'].filter((json) => !isRefused(json))).toEqual([]);
-  expect(['9007199254740992.0', '6.02e23', '0.1234567890123456789', '1.0'].filter(isRefused)).toEqual([]);
+  expect(
+    ['9007199254740993', '9007199254740993.0', '9.007199254740993e15', '1e-400', '[-2.5E-999]'].filter((json) => !isRefused(json)),
+  ).toEqual([]);
+  expect(['9007199254740992.0', '6.02e23', '0.1234567890123456789', '1.0', '5e-324', '0e-400', '"1e-400"'].filter(isRefused)).toEqual([]);
+});
+
+it('names the cause if the build of Node lacks `Temporal`', () => {
+  expect(crashOf(new ReferenceError('Temporal is not defined')).message).toMatch(/this build of Node .* temporal-polyfill$/);
 });
 
 it('gives clients and entities the details of a refusal, and only entities the fields of a crash', async () => {

@@ -51,6 +51,15 @@ it.each([
   [Object.assign(/a/g, { lastIndex: 2 }), 'state is a RegExp with properties of its own'],
   [Object.defineProperty({}, 'id', { value: 7 }), 'state is an object with a non-enumerable property'],
   [[Uint8Array.of(1, 2)].flatMap((all) => [all, all.subarray(1)]), 'state[1] is bytes that another part of the value shares'],
+  [Object.defineProperty([1], 'id', { value: 7 }), 'state is an array with a non-enumerable property'],
+  [
+    Object.defineProperty(
+      Array.from({ length: 101 }, () => 1),
+      'id',
+      { value: 7 },
+    ),
+    'state is an array with a non-enumerable property',
+  ],
   [{ draft: new Proxy({}, {}) }, 'state.draft is a Proxy'],
   [new Error('failed', { cause: new URLSearchParams() }), 'state.cause is an instance of URLSearchParams'],
 ])('refuses %o with its path instead of emptying it', (value, message) => {
