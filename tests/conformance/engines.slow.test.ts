@@ -147,6 +147,17 @@ describe('the engines', () => {
       );
     });
 
+    it('answers in a schema beside optional tools', async () => {
+      const schema = { type: 'object', properties: { a: { const: 1 } }, required: ['a'], additionalProperties: false };
+      const tools = [CHAT.tool('f', TEXT, { type: 'object', properties: {}, additionalProperties: false })];
+      const format = { type: 'json_schema', json_schema: { name: 'a', schema } };
+      const { json } = await send(`${engine}-chat`, COMPLETIONS.path, { ...limited([user('Go.')], 200), tools, response_format: format });
+      const [{ message, finish_reason: finish }] = JSON.parse(json).choices;
+      // That server enforces no schema, and the random model never ends by itself.
+      if (engine === 'python') expect(finish).toBe('length');
+      else expect(JSON.parse(message.content), json).toEqual({ a: 1 });
+    });
+
     it('names the sampling fields that it may treat differently', async () => {
       const fields = { ...limited([user('Go.')], 1), temperature: 1, seed: 1, presence_penalty: 1 };
       const { ignored } = await send(`${engine}-chat`, COMPLETIONS.path, fields);

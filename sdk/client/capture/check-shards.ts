@@ -17,6 +17,7 @@ import { isProgramPath, mayAnswer, programOnPath, systemModules } from '../misse
 import { UsedSources } from '../missed/used-sources.ts';
 import { pathBelow } from '../pack/find-inputs.ts';
 import type { JobOrigin } from '../pack/job-origin.ts';
+import { productsIn } from '../sessions/applied-record.ts';
 import { type CheckedShard, type Difference, isRemarkable, REPAIRABLE } from './checked-shard.ts';
 import { besideOriginal, movedFile } from './moved-files.ts';
 import { SecretFiles } from './secret-files.ts';
@@ -45,6 +46,7 @@ export class ShardChecker {
   readonly #known = new Map<string, Found>();
   readonly #home: string;
   readonly #sources: UsedSources;
+  #products: ReadonlySet<string> | undefined;
   #systemModules: ReadonlyMap<string, string> | undefined;
 
   constructor(origin: JobOrigin, home = homedir(), mounts?: Mounts) {
@@ -190,7 +192,7 @@ export class ShardChecker {
     if (belongsToMachine(location) || !isOrdinary(stats)) return undefined;
     if (kind === 'listing') return this.#listsEqually(location, detail) ? undefined : { kind, location, named };
     // Locally too, the command would have replaced the file, but only one that was sent can be replaced in the project.
-    if (kind === 'replaced' && stats.isFile()) return this.#deletedAt(named);
+    if (kind === 'replaced' && stats.isFile()) return this.#isNew(stats) || this.#isProduct(named) ? undefined : this.#deletedAt(named);
     // A capture's trial has seen the earlier downloads, but nothing shows whether a plain job appends to one.
     const isWritten =
       this.#origin.scope === undefined ? this.disk.isWrittenByCli(location) : stats.isFile() && this.disk.written.includes(location);
@@ -203,6 +205,12 @@ export class ShardChecker {
     if (isInHome && kind === 'created' && stats.isDirectory() && this.disk.namesIn(location).length === 0) return undefined;
     const isUnreadable = stats.isFile() && ifPossible(() => (accessSync(location, constants.R_OK), true)) === undefined;
     return { kind: isUnreadable ? 'unreadable' : 'entry', location, named };
+  }
+
+  /** A reused or inherited result may have written the file itself. */
+  #isProduct(location: string): boolean {
+    const { root } = this.#origin;
+    return (this.#products ??= new Set(productsIn(root).map((name) => path.join(root, name)))).has(location);
   }
 
   /** An entry that has appeared since the job was packed is no answer that the local command would have got. */
