@@ -91,10 +91,11 @@ const PATHS: readonly Handled[] = [
   handled('execute', { execveat: [322, 281] }, 1),
 ];
 
+const NEW_FOLDERS = [handled('create', { mkdir: [83, null] }), handled('create', { mkdirat: [258, 34] }, 1)];
+
 /** The calls other than `open` and `MOVES` that make a path. */
 const CREATIONS = [
-  handled('create', { mkdir: [83, null] }),
-  handled('create', { mkdirat: [258, 34] }, 1),
+  ...NEW_FOLDERS,
   handled('open_new', { creat: [85, null] }),
   handled('symlink', { symlink: [88, null] }),
   handled('symlink', { symlinkat: [266, 36] }, 1),
@@ -133,6 +134,11 @@ function inotifyCaps({ cores = 1 }: TreeOptions): Handled[] {
     handled('inotify', INOTIFY, capOf('max_user_instances')),
     handled('inotify_watch', { inotify_add_watch: [254, 27] }, capOf('max_user_watches')),
   ];
+}
+
+/** Its client repeats a call that has made a path in an unsent folder. Other commands are spared the notifications for that. */
+function isWatchedWorker({ isWatched, hasChannel }: TreeOptions): boolean {
+  return isWatched === true && hasChannel === true;
 }
 
 function ofMainCommand({ isWatched, exactCores, cores = 1 }: TreeOptions): Handled[] {
@@ -194,7 +200,7 @@ export function treeFilters(
   const shared = [...inotifyCaps(options), ...(options.overlay ? [OVERLAY] : []), ...(hasCgroup ? [] : [handled('system_v', SYSTEM_V)])];
   const timers = listsTimers && !hasCgroup ? [handled('timer', TIMERS)] : [];
   // The first rule for a call decides: a move comes before the overlay's rule, and a change after the refusals.
-  const moves = followsPaths || options.isWatched === true ? [...MOVES, ...CREATIONS] : [];
+  const moves = followsPaths || isWatchedWorker(options) ? [...MOVES, ...CREATIONS] : [];
   const changes = followsPaths ? CHANGES : [];
   const connections = options.isChecked === true && options.hasNetwork !== true ? CONNECTIONS : [];
   const main = [...ofMainCommand(options), ...connections, ...moves, ...shared, ...timers, ...refusals(mainRules), ...changes];
@@ -218,9 +224,9 @@ export function ownFilter(
   view: View | null,
 ): { readonly filter: string; readonly listening: Listening } {
   if (view === null) return { filter: filterOf(arch, [], rules), listening: [] };
-  // Programs that cannot create a socket in /tmp often end without a message.
-  const own = options.isWatched === true ? [handled('bind', { bind: [49, 200] }), handled('kill', KILL)] : [];
-  const moves = options.isWatched === true || options.isChecked === true ? [...MOVES, ...CREATIONS] : [];
+  // Programs that cannot create a folder or a socket in /tmp often end without a message.
+  const own = options.isWatched === true ? [...NEW_FOLDERS, handled('bind', { bind: [49, 200] }), handled('kill', KILL)] : [];
+  const moves = options.isChecked === true || isWatchedWorker(options) ? [...MOVES, ...CREATIONS] : [];
   const changes = options.isChecked === true ? CHANGES : [];
   const all = [
     ...own,
