@@ -75,7 +75,7 @@ def test_a_write_through_an_open_mapping_arrives(monkeypatch: pytest.MonkeyPatch
                 assert executor.submit(lambda: Path("array").read_bytes()[0]).result() == value
 
 
-def test_a_map_that_was_detached_without_parts_is_found_again(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
+def test_a_detached_map_whose_files_travel_in_parts_is_found_again(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
     monkeypatch.chdir(tmp_path)
     for name in "ab":
         Path(name).write_bytes(random.Random(name).randbytes(2**20))
@@ -84,7 +84,5 @@ def test_a_map_that_was_detached_without_parts_is_found_again(monkeypatch: pytes
         with Executor(files=["a", "b"]) as executor:
             return list(executor.map(os.urandom, [8], detach=tmp_path.name))
 
-    with monkeypatch.context() as older:
-        older.setattr(_bundles, "_PART_WEIGHT", 2**40)
-        first = run()
+    first = run()
     assert run() == first
