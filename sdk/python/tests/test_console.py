@@ -1,7 +1,11 @@
 """The progress line."""
 
 import base64
+import contextlib
+import io
 import json
+import os
+from pathlib import Path
 
 import pytest
 
@@ -62,3 +66,21 @@ def test_a_file_gets_printed_bytes_unchanged(capfdbinary: pytest.CaptureFixture[
     console.show("stdout", b"\xff\x00\x08\xc3", 0)
     console.finish(0)
     assert capfdbinary.readouterr().out == b"\xff\x00\x08\xc3"
+
+
+@pytest.mark.parametrize(("opened", "expected"), [("pipe", b"\xff\x08"), ("openpty", "\ufffd\ufffd".encode())])
+def test_only_a_terminal_is_spared_control_bytes(opened: str, expected: bytes) -> None:
+    reader, writer = getattr(os, opened)()
+    with open(reader, "rb", 0) as source, open(writer, "w", encoding="utf-8") as stream, contextlib.redirect_stdout(stream):
+        Console(False).show("stdout", b"\xff\x08", 0)
+        assert source.read(100) == expected
+
+
+def test_a_redirection_does_not_catch_the_text_of_calls(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
+    console = Console(False)
+    with open(tmp_path / "report", "w") as report, contextlib.redirect_stdout(report):
+        console.show("stdout", b"call", 0)
+    assert ((tmp_path / "report").read_text(), capsys.readouterr().out) == ("", "call")
+    with contextlib.redirect_stdout(io.StringIO()) as memory:
+        Console(False).show("stdout", b"call", 0)
+    assert memory.getvalue() == ""

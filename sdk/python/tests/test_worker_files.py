@@ -4,14 +4,16 @@ import glob
 import importlib
 import logging
 import os
+import pickle
 import shutil
 import subprocess
 import sys
 import tempfile
 import threading
+import time
 from collections import deque
 from collections.abc import Callable, Iterator
-from concurrent.futures import Future
+from concurrent.futures import Future, ThreadPoolExecutor
 from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
@@ -301,3 +303,33 @@ def test_pickles_are_not_collected_from_a_job_for_all_devices() -> None:
     connection.request.side_effect = [caller, [job], {"command": ["pickle"], "env": {"DETACHED_CALLS": "1 1 1 x"}}]
     with pytest.raises(corpgrid.ConflictError, match="not limited to trusted devices"):
         Collection(connection, Options(pickle_results=True), "n", Mock())
+
+
+def test_what_a_thread_pool_or_a_dropped_subprocess_writes_later_arrives() -> None:
+    assert run(lambda: bool(ThreadPoolExecutor().submit(lambda: time.sleep(0.05) or write({"task": "1"})))) is True
+    assert run(lambda: bool(subprocess.Popen("sleep 0.05; echo 2 > process", shell=True))) is True
+    assert [Path("task").read_text(), Path("process").read_text()] == ["1", "2\n"]
+    assert run(lambda: setattr(sys, "server", subprocess.Popen("cat", stdin=subprocess.PIPE))) is None
+
+
+def test_a_subprocess_cannot_make_a_folder_that_exists() -> None:
+    write({"full/a": ""})
+    assert run(os.system, "mkdir -p full", job={"network": {"allow": ["example.com"]}}) == 0
+    assert run(os.system, "mkdir full") != 0
+    assert run(lambda: subprocess.call(["mkdir", "full"])) == 1
+
+
+def test_a_new_mode_of_an_existing_folder_is_not_lost() -> None:
+    write({"full/a": ""})
+    os.chmod("full", 0o755)
+    for change in (lambda: os.system("chmod 700 full"), lambda: os.makedirs("full", exist_ok=True) or os.chmod("full", 0o700)):
+        assert 'outputs=["full"]' in run(change, files="full").fix
+    assert run(os.chmod, "full", 0o700, outputs="full") is None
+    assert os.stat("full").st_mode & 0o777 == 0o700
+    assert run(os.chmod, "full", 0o700) is None
+
+
+def test_a_binary_file_with_a_path_of_the_worker_raises() -> None:
+    write({"a": ""})
+    assert "relative paths" in run(lambda: Path("b").write_bytes(pickle.dumps(os.path.abspath("a"))), files="a").fix
+    assert not Path("b").exists()

@@ -611,3 +611,69 @@ def test_a_caught_refusal_still_raises_and_other_variables_and_flags_travel(tmp_
             print(*pool.submit(lambda: (*map(os.getenv, ("LANGUAGE_MODEL", "OMP_NUM_THREADS")), sys.flags.optimize, sys.argv[1])).result())
     """
     assert run(tmp_path, script, "", "dQw4w9WgXcQ_1080p.mp4") == ["NOT_SENT NOT_SENT", "small 3 1 dQw4w9WgXcQ_1080p.mp4"]
+
+
+@pytest.mark.parametrize(
+    ("step", "advanced"),
+    [
+        ("OWN.random()", "OWN"),
+        ("SEEDED.random()", "SEEDED"),
+        ("random.random()", "the generator of random"),
+        ("SEEN.append(1)", "SEEN"),
+        ("CACHE.update(a=LIMIT) or FRESH.random() or numpy.random.rand()", None),
+    ],
+)
+def test_a_miss_does_not_start_the_state_of_the_only_worker_again(tmp_path: Path, step: str, advanced: str | None) -> None:
+    (tmp_path / "a.txt").write_text("text")
+    script = f"""
+        import numpy.random
+        OWN, SEEDED, FRESH, SEEN, CACHE, LIMIT = random.Random(1), numpy.random.default_rng(1), numpy.random.default_rng(), [], {{}}, 1
+        random.seed(1)
+        def step(): return {step}
+        if __name__ == "__main__":
+            LIMIT = 2
+            with grid() as pool:
+                pool.submit(step).result()
+                print(pool.submit(pathlib.Path("a.txt").read_text).result())
+                print(pool.submit(step).exception())
+    """
+    text, *error = run(tmp_path, script)
+    assert text == "text"
+    assert error[0].startswith(f"The call uses {advanced}, " if advanced else "None")
+    assert error[1:] == (['Fix: To send your files, add Executor(files=["a.txt"]).'] if advanced else [])
+
+
+def test_an_object_that_the_top_builds_from_other_data_than_the_clients_raises(tmp_path: Path) -> None:
+    script = """
+        import logging, re
+        STAMP, WORDS = str(random.random()), {"a", "b", "c", "d"}
+        pattern, stable, log = re.compile(STAMP), re.compile("|".join(sorted(WORDS))), logging.getLogger(STAMP)
+        USE_CUDA = "CORPGRID_WORKER" in os.environ
+        DEVICE = "cuda" if USE_CUDA else "cpu"
+        def fine(): return log.debug(STAMP), all(map(stable.match, WORDS)), USE_CUDA, DEVICE
+        def mixed(): return bool(pattern.match(STAMP))
+        if __name__ == "__main__":
+            with grid() as pool: print(pool.submit(fine).result(), pool.submit(mixed).exception().message, sep="\\n")
+    """
+    fine, mixed = run(tmp_path, script)
+    assert fine == "(None, True, True, 'cuda')"
+    assert "computes pattern from STAMP" in mixed
+
+
+def test_what_the_top_computes_from_a_secret_is_not_uploaded(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("MY_API_KEY", "abcdefgh1234")
+    (tmp_path / "server.key").write_text("qrstuvwx")
+    script = """
+        def read(): return os.environ["MY_API_KEY"]
+        with open("server.key") as file: TEXT = file.read()
+        HEADER, PLAIN = {}, None
+        HEADER["x"] = read().upper()
+        PLAIN = "un" + "remarkable".upper()
+        if __name__ == "__main__":
+            with grid() as pool:
+                pool.submit(lambda: (HEADER, TEXT, PLAIN)).exception()
+                from corpgrid._pickling import pickle_whole
+                sent = pickle_whole(lambda: (HEADER, TEXT, PLAIN), "it", corpgrid._program.top._top)
+            print([each.encode() in sent for each in (HEADER["x"], TEXT, PLAIN)])
+    """
+    assert run(tmp_path, script) == ["[False, False, True]"]

@@ -4,13 +4,13 @@ import base64
 import codecs
 import contextlib
 import functools
+import io
 import json
 import logging
 import math
 import os
 import re
 import shutil
-import stat
 import sys
 import threading
 import time
@@ -30,6 +30,7 @@ _QUIET_SECONDS = 2
 _PLAIN_LINE_SECONDS = 3.5
 """A file gets a line this often during the first `_LONG_SECONDS` of a wait, and less often afterwards."""
 _LONG_SECONDS = 300
+_AT_IMPORT = {"stdout": sys.stdout, "stderr": sys.stderr}
 
 
 def printable(text: str) -> str:
@@ -37,30 +38,29 @@ def printable(text: str) -> str:
     return _CONTROL.sub(lambda match: match[1] or "\ufffd", text)
 
 
-def _write(stream: str, text: str) -> None:
+def _write(target: Any, text: str) -> None:
     # A closed or missing stream must not fail the calls.
     with contextlib.suppress(OSError, ValueError, AttributeError):
-        target = getattr(sys, stream)
         encoding = getattr(target, "encoding", None) or "utf-8"
         target.write(text.encode(encoding, "replace").decode(encoding))
         target.flush()
 
 
-def _print(stream: str, text: str) -> None:
-    """A file gets the bytes of a call as they are. A pipe may lead to a terminal."""
+def _print(target: Any, text: str) -> None:
+    """As with `corpgrid run`, a file or a pipe gets the bytes of a call as they are."""
     if (safe := printable(text)) != text:
         with contextlib.suppress(OSError, ValueError, AttributeError):
-            if stat.S_ISREG(os.fstat((target := getattr(sys, stream)).fileno()).st_mode):
+            if not os.isatty(target.fileno()):
                 target.flush()
                 target.buffer.write(text.encode(errors="surrogateescape"))
                 safe = ""
-    _write(stream, safe)
+    _write(target, safe)
 
 
 @functools.cache
 def notice(text: str) -> None:
     """Writes each text once."""
-    _write("stderr", f"corpgrid: {text}\n")
+    _write(sys.stderr, f"corpgrid: {text}\n")
 
 
 def _exact_fields(name: str, value: Any, message: str) -> dict[str, Any]:
@@ -116,6 +116,7 @@ class Estimate:
 class Console:
     def __init__(self, progress: bool) -> None:
         self._progress = progress
+        self._streams = {"stdout": sys.stdout, "stderr": sys.stderr}
         self._since: float | None = None
         self._shown = ("", 0.0)
         self._line_width = 0
@@ -189,13 +190,21 @@ class Console:
                 lines = [part] if index % 2 else part.splitlines(keepends=True)
                 part = "".join(line for line in lines if self._is_new((stream, _RUN_FIELDS.sub("", line)), shown))
             if part and not (index % 2 and _handle(part[1:])):
-                _print("stdout" if stream == "stdout" else "stderr", part)
+                _print(self._target("stdout" if stream == "stdout" else "stderr"), part)
 
     def finish(self, shard: int) -> None:
         """Binary output may end with the start of a character."""
         for stream in ("stdout", "stderr"):
             if rest := self._unfinished.pop((shard, stream), b""):
-                _print(stream, rest.decode(errors="surrogateescape"))
+                _print(self._target(stream), rest.decode(errors="surrogateescape"))
+
+    def _target(self, name: str) -> Any:
+        """As in a pool, a later redirection does not catch the text of calls, and neither does one into memory."""
+        for stream in (self._streams[name], _AT_IMPORT[name], getattr(sys, name)):
+            with contextlib.suppress(ValueError):  # The program has detached it.
+                if type(stream) is not io.StringIO and not getattr(stream, "closed", False):
+                    return stream
+        return getattr(sys, f"__{name}__")
 
     def _is_new(self, line: tuple[str, str], shown: Counter[tuple[str, str]] | None) -> bool:
         if shown is not None:
@@ -222,16 +231,16 @@ class Console:
         if is_new or (not is_live and now - self._shown[1] >= interval):
             self._erase()
             self._shown = reason, now
-            _write("stderr", f"{line if is_new else short}\n")
+            _write(sys.stderr, f"{line if is_new else short}\n")
             for each in advice if is_new else ():
-                _write("stderr", f"  {' '.join(printable(each).split())}\n")
+                _write(sys.stderr, f"  {' '.join(printable(each).split())}\n")
         elif is_live:
             line = short[: shutil.get_terminal_size().columns - 1]
-            _write("stderr", f"\r{line:{self._line_width}}")
+            _write(sys.stderr, f"\r{line:{self._line_width}}")
             self._line_width = len(line)
 
     def note(self, text: str) -> None:
-        _write("stderr", f"corpgrid: {text}\n")
+        _write(sys.stderr, f"corpgrid: {text}\n")
 
     def interruptions(self, notes: Sequence[str]) -> None:
         """Shows the lines on suspensions, copies and restarts that have changed."""
@@ -249,5 +258,5 @@ class Console:
 
     def _erase(self) -> None:
         if self._line_width:
-            _write("stderr", f"\r{'':{self._line_width}}\r")
+            _write(sys.stderr, f"\r{'':{self._line_width}}\r")
             self._line_width = 0

@@ -491,7 +491,8 @@ class Dispatcher:
                 self._read_log(job)
                 has_read_log = True
             misses = job.missed.check(result, ending, batch[0].sent_at) if isinstance(ending, list) else []
-            if job.missed.needs_new_workers and job is self._job:
+            if job.missed.needs_new_workers and job is self._job and self._session is not None:
+                self._session.lost = job.missed.lost
                 self._is_outdated = True
             records = ending if isinstance(ending, list) else []
             endings = [self._ending(record, device, kept) for record in records]

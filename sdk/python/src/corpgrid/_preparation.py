@@ -50,6 +50,8 @@ class Session:
         self._settings: Settings | None = None
         self.settings: Packed
         self.spec: dict[str, Any] = {}
+        self.lost = Setup().lost
+        """For the next job."""
         self.may_repeat = self.defers = job.keys().isdisjoint(("network", "mounts", "secrets"))
         """Packages and files are sent when a call needs them, unless repeating it could have outside effects."""
         self.default_system: str | None = None
@@ -88,7 +90,9 @@ class Session:
             if versions:
                 listed = pickle.dumps([(name, modified, _private_mode(files[name])) for name, (_, modified, _) in versions.items()], 5)
                 bundles.insert(0, {"object": upload_file_set(self.connection, {TIMES_FILE: listed})})
-            setup = {SETUP_FILE: pickle.dumps(Setup(layout, settings, [*self._changes.variables.items()], top.source if top else None), 5)}
+            shared = Setup(layout, settings, [*self._changes.variables.items()], top.source if top else None, options.max_workers == 1)
+            shared, self.lost = shared._replace(lost=self.lost), Setup().lost
+            setup = {SETUP_FILE: pickle.dumps(shared, 5)}
             setup |= {} if options.initializer is None else {INITIALIZER_FILE: options.initializer}
             bundles.append({"object": upload_file_set(self.connection, setup)})
             times = {"fileTimes": upload_times(self.connection, versions)} if versions else {}

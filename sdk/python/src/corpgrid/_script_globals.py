@@ -217,9 +217,11 @@ def _data_of_top(members: list[Global], dump: Dumper, top: Top | None) -> Dump |
                 each for each in (os.path.dirname(os.path.abspath(top.source.file)), os.getcwd(), os.path.expanduser("~")) if len(each) > 1
             ]
             is_local = any(os.fsencode(each) in data for each in texts)
-            # A table of that size would take seconds, and is no secret.
-            is_secret = len(data) < 2**18 and any(holds_secret(name, data) for name in names)
-            top.sendable.update(dict.fromkeys(names, not (is_local or is_secret)))
+            is_own = any(top.decides_device(name) or top.has_secret_source(name) for name in names)
+            # All of a large table would take seconds.
+            with contextlib.suppress(ValueError):
+                is_own = is_own or any(holds_secret(name, data[: 2**18]) for name in names)
+            top.sendable.update(dict.fromkeys(names, not (is_local or is_own)))
         return dumped if top.sendable[names[0]] else None
     return None
 

@@ -82,15 +82,17 @@ def test_an_exception_has_its_type_and_the_remote_traceback(grid: corpgrid.Execu
     assert 'in look_up\n    return {"a": 1}[key]' in str(raised.value.__cause__)
 
 
-def test_what_a_call_prints_is_visible_before_its_result(grid: corpgrid.Executor, capsys: pytest.CaptureFixture[str]) -> None:
-    grid.submit(lambda: [print("grüß dich"), print("careful", file=sys.stderr)]).result()
-    out, err = capsys.readouterr()
+def test_what_a_call_prints_is_visible_before_its_result(capsys: pytest.CaptureFixture[str]) -> None:
+    with corpgrid.Executor(1, **SMALL) as grid:
+        grid.submit(lambda: [print("grüß dich"), print("careful", file=sys.stderr)]).result()
+        out, err = capsys.readouterr()
     assert out == "grüß dich\n"
     assert "careful\n" in err
 
 
-def test_a_subprocess_prints_more_than_the_log_keeps(grid: corpgrid.Executor, capsys: pytest.CaptureFixture[str]) -> None:
-    grid.submit(os.system, "yes € | head -n 400000 | tr -d '\\n'; seq 3").result()
+def test_a_subprocess_prints_more_than_the_log_keeps(capsys: pytest.CaptureFixture[str]) -> None:
+    with corpgrid.Executor(1, **SMALL) as grid:
+        grid.submit(os.system, "yes € | head -n 400000 | tr -d '\\n'; seq 3").result()
     assert capsys.readouterr().out == "€" * 400_000 + "1\n2\n3\n"
 
 

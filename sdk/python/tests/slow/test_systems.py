@@ -54,7 +54,7 @@ def copy(source: Path) -> Path:
     return target
 
 
-def test_files_crashes_and_time_limits_on_windows(windows: Executor, capsys: pytest.CaptureFixture[str]) -> None:
+def test_files_crashes_and_time_limits_on_windows(capsys: pytest.CaptureFixture[str], windows: Executor) -> None:
     target = windows.submit(copy, Path("in.txt").absolute()).result()
     assert (target, target.read_text("utf-8")) == (Path("out/deep/copy.txt").absolute(), "Zoë on win32")
     assert "copied 张\n" in capsys.readouterr().out

@@ -7,6 +7,7 @@ import json
 import os
 import subprocess
 import sys
+import time
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import Any, NamedTuple
@@ -17,7 +18,7 @@ from .._errors import RUN_MAIN_FIX, GridError, NotReproducibleError, OutputError
 from .._options import Options
 from .._outcomes import Record
 from .._worker.files import digest_of
-from .._worker.messages import Outcome
+from .._worker.messages import Outcome, Setup
 from .._worker.patterns import found_by, is_cache, literal_start
 from .local_disk import LocalDisk
 from .project import is_of_tool
@@ -34,12 +35,13 @@ class _Report(NamedTuple):
     searches: Sequence[tuple[str, int | None]] = ()
     strays: Sequence[str] = ()
     discarded: Mapping[str, bytes] = {}
+    advanced: Sequence[str] = ()
 
 
 def _report_of(record: Record) -> _Report:
     with contextlib.suppress(TypeError, ValueError):
         report = _Report(*decode(record.report)) if record.report else _Report()
-        texts = [*(pattern for pattern, _ in report.searches), *report.strays, *report.discarded]
+        texts = [*(pattern for pattern, _ in report.searches), *report.strays, *report.discarded, *report.advanced]
         has_counts = all(type(count) in (int, type(None)) for _, count in report.searches)
         if all(type(text) is str for text in texts) and has_counts and type(report.discarded) is dict:
             return report
@@ -69,6 +71,8 @@ class MissedFiles:
         self._records: tuple[int, Any] | None = None
         self.needs_new_workers = False
         self._has_failed = False
+        self._started_at = time.time()
+        self.lost = Setup().lost
 
     def next_results(self) -> None:
         """The records that were read so far may lack the shards of these."""
@@ -90,7 +94,7 @@ class MissedFiles:
         shared = [miss for miss in self._recorded(result, sent_at) if miss.path not in reported]
         verdicts = []
         for record, report, misses in zip(records, reports, own, strict=True):
-            verdict = self._spoiled.get(device) or self._judge([*misses, *(shared if record.report else ())], report.strays)
+            verdict = self._spoiled.get(device) or self._judge([*misses, *(shared if record.report else ())], report)
             if record.outcome == Outcome.TOP_RAISED and type(verdict) is NotReproducibleError and RUN_MAIN_FIX not in str(verdict.fix):
                 verdict = NotReproducibleError(verdict.code, verdict.message, path="files", fix=f"{verdict.fix} {RUN_MAIN_FIX}")
             if verdict is not None and type(verdict) is not OutputError and (record.outcome != Outcome.RAISED or report.discarded):
@@ -139,9 +143,9 @@ class MissedFiles:
 
     def _is_missed(self, path: Path, sent_at: float) -> bool:
         """A file that is newer than the call would have been missing in a pool too."""
-        status, cwd = path.stat(), self._options.cwd
+        cwd = self._options.cwd
         is_ignored = path.is_relative_to(cwd) and is_cache(str(cwd), path.relative_to(cwd).as_posix())
-        return min(status.st_mtime, status.st_ctime) <= sent_at and not is_ignored
+        return _is_older(path, sent_at) and not is_ignored
 
     def _recorded(self, result: Mapping[str, Any], sent_at: float) -> list[Miss]:
         """What libraries and subprocesses have missed in a shard."""
@@ -168,13 +172,14 @@ class MissedFiles:
                 if not (is_searched or is_setting or path in self._explained) and self._is_missed(path, sent_at):
                     yield miss
 
-    def _judge(self, misses: list[Miss], strays: Sequence[str]) -> GridError | None:
-        cwd, origin = self._options.cwd, self._origin
+    def _judge(self, misses: list[Miss], report: _Report) -> GridError | None:
+        cwd, origin, strays = self._options.cwd, self._origin, report.strays
         # Until the workers have files, an absolute path of the project stays as it is, and leads elsewhere.
         moved = [name for name in strays if os.path.isabs(name) and Path(name).is_relative_to(cwd) and not origin.translates]
         if self._add is not None and (misses or moved):
             added = self._add({miss.path for miss in misses} | ({cwd} if moved else set()))
             if (moved and added) or any(each.path in added and not (each.path in origin.sent and origin.translates) for each in misses):
+                self._note_loss(misses, report.advanced)
                 return REPEAT
         # If a call has created a file that this machine has, its delivery decides.
         if misses := [miss for miss in misses if miss.how != "created"]:
@@ -185,6 +190,12 @@ class MissedFiles:
             fix = "Write below the working directory, and use `tempfile` for scratch files. With outputs=[...], other changes are ignored."
             return OutputError("OUTPUT_REFUSED", message, fix=fix)
         return None
+
+    def _note_loss(self, misses: list[Miss], advanced: Sequence[str]) -> None:
+        """After a change of a file, calls are due the result of a new pool, so only older files count."""
+        with contextlib.suppress(OSError):
+            if advanced and not self.needs_new_workers and (old := [each for each in misses if _is_older(each.path, self._started_at)]):
+                self.lost = [*advanced], str(self._error_for(old).fix)
 
     def _error_for(self, misses: list[Miss]) -> GridError:
         names = {miss: Path(os.path.relpath(miss.path, self._options.cwd)).as_posix() for miss in misses}
@@ -197,6 +208,11 @@ class MissedFiles:
         if not public:
             fix = 'Such a file may hold secrets. If the call needs one, use Executor(job={"secrets": [...]}).'
         return NotReproducibleError("NOT_SENT", f"A call found no {named(names.values())} on its worker.", path="files", fix=fix)
+
+
+def _is_older(path: Path, moment: float) -> bool:
+    status = path.stat()
+    return min(status.st_mtime, status.st_ctime) <= moment
 
 
 def _has_stand_in(path: Path, discarded: Mapping[Path, bytes]) -> bool:

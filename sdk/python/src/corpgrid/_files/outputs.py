@@ -98,6 +98,8 @@ class Outputs:
                         problem = problem if is_open else ("was opened above the guard, and is closed here", "Open it in the call.")
                     elif not name.endswith("/"):
                         problem = problem or self._loss(name, data, bases.get(name), name in updated, since, (mode, modified))
+                    elif name in updated:
+                        problem = problem or self._problem_of_mode(name[:-1], mode)
                 except (OSError, ValueError, RuntimeError) as error:
                     problem = f"cannot be written: {error}", None
                 if problem is not None:
@@ -106,6 +108,9 @@ class Outputs:
                     )
             folders = {each for name in files for each in Path(self._stored(name.rstrip("/")), "x").parents}
             new = [each for each in folders if f"{each.as_posix()}/" in details and not (self._cwd / each).exists()]
+            new += [
+                each for each in folders if (name := each.as_posix()) in (self._patterns or ()) and f"{name}/" in updated & details.keys()
+            ]
             try:
                 for name, data in files.items():
                     if name.endswith("/"):
@@ -115,7 +120,7 @@ class Outputs:
                     else:
                         self._write(name, data, *details.get(name, (0, 0)))
                 for folder in new:
-                    (self._cwd / folder).chmod(details[f"{folder.as_posix()}/"][0] & 0o775 | 0o700)
+                    (self._cwd / folder).chmod(_folder_mode(details[f"{folder.as_posix()}/"][0]))
             except OSError as error:
                 raise _error(f"A file of a call cannot be written: {error}", None, files) from None
         if renamed := [f"{name} as {self._stored(name)}" for name in files if name[-1] != "/" and self._stored(name) != name]:
@@ -148,6 +153,15 @@ class Outputs:
         if mode & stat.S_IWOTH and name not in links and not self._is_trusted(device):
             return "can be written by everyone, and that device is not trusted", f"Give it another mode, or {_TRUST}"
         return None
+
+    def _problem_of_mode(self, name: str, mode: int) -> tuple[str, str] | None:
+        path = self._cwd / self._stored(name)
+        if not path.exists() or path.stat().st_mode & 0o777 in (mode & 0o777, _folder_mode(mode)) or name in (self._patterns or ()):
+            return None
+        return (
+            "is a folder of yours, whose mode the call has changed",
+            f"Change it in the program, or name it exactly: outputs=[{json.dumps(name)}].",
+        )
 
     def _problem_of_link(
         self, name: str, target: str, files: Mapping[str, bytes], sent: Set[Path], device: str | None
@@ -236,6 +250,10 @@ class Outputs:
             temporary.unlink(missing_ok=True)
         if is_returned:
             self.returned.add(path, link_digest(target))
+
+
+def _folder_mode(mode: int) -> int:
+    return mode & 0o775 | 0o700
 
 
 def _has_details(path: Path, mode: int, modified: int) -> bool:

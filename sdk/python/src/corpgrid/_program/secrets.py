@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import ast
+import os
 import pickletools
 import re
 from collections.abc import Iterator
@@ -31,6 +32,16 @@ def is_secret_variable(name: str, value: str, may_look_random: bool = False) -> 
     return bool(value) and bool(
         is_announced or _is_secret(name, value) or _is_secret_value(value) or (not may_look_random and _looks_generated(value))
     )
+
+
+def is_secret_source(word: str) -> bool:
+    """For a name of the script, or one of its texts after a quote: whether it leads to a secret."""
+    if word[0] != "'":
+        return word in ("getpass", "keyring", "netrc", "dotenv_values")
+    text = word[1:]
+    if text.isidentifier():
+        return is_secret_variable(text, os.environ.get(text, ""))
+    return bool(re.fullmatch(r"[\w~/.-]{1,200}", text)) and is_secret_file(text)
 
 
 def _looks_generated(value: str) -> bool:

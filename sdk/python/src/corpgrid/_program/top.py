@@ -18,8 +18,10 @@ from .._worker.language import is_lazy
 from .._worker.libraries import read_libraries
 from .._worker.messages import TopSource
 from .._worker.module_values import ATOMS, is_user_file
+from .._worker.sources import sources_of
 from .fingerprint import Fingerprint
 from .imports import Imported, records
+from .secrets import is_secret_source
 
 INHERITED = dict(os.environ)
 """At `import corpgrid`. A variable that the program sets later does not describe this machine, whatever its name is."""
@@ -69,7 +71,18 @@ class Top:
         if not (known and known.is_data) or name.startswith("__") or callable(value) or isinstance(value, types.ModuleType):
             return False
         is_imported = any(vars(record.module).get(name, self) is value for record in self._modules)
-        return self.sendable.get(name, True) and not (is_imported or (type(value) is str and _DEVICE.fullmatch(value)))
+        return self.sendable.get(name, True) and not (is_imported or _is_device(value))
+
+    def decides_device(self, name: str) -> bool:
+        """As `USE_CUDA` does, which must then be the worker's too."""
+        devices = [each for each, value in list(vars(self.script.module).items()) if _is_device(value)]
+        return any(name in sources_of(each, self.source.text, lambda _: False) for each in devices)
+
+    def has_secret_source(self, name: str) -> bool:
+        """Whether the top computes it from a secret, which may no longer look like one."""
+        namespace = vars(self.script.module)
+        sources = sources_of(name, self.source.text, lambda each: not issubclass(type(namespace.get(each)), types.ModuleType))
+        return any(map(is_secret_source, sources))
 
     def at_guard(self, record: Imported) -> Imported:
         """The record of a module, with the changes that the top has made."""
@@ -89,6 +102,10 @@ class Top:
     def seems_unchanged(self, name: str, value: object) -> bool:
         """Apart from the inside of libraries' objects."""
         return not self.script.is_changed((name,), Fingerprint(value))
+
+
+def _is_device(value: object) -> bool:
+    return bool(_DEVICE.fullmatch(value)) if type(value) is str else type(value).__name__.lower() == "device"
 
 
 def _functions_in(code: types.CodeType) -> Iterator[types.CodeType]:

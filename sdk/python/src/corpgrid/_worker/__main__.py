@@ -12,6 +12,7 @@ import sys
 from pathlib import Path
 
 from . import script, script_state
+from .background import watch_thread_pools
 from .calls import Runner, Shard
 from .files import WorkFolder
 from .messages import CALLS_VARIABLE, INITIALIZER_FILE, RESTART_ITEM, SETUP_FILE, TIMES_FILE, Setup
@@ -51,6 +52,7 @@ def main(result_limit: str, results: str) -> None:
     processes, top = Processes(), os.getcwd()
     folder = WorkFolder(setup.layout)
     script.install(setup.top, folder.script)
+    watch_thread_pools()
     unfinished = processes.fork(output)
     # The sandbox recognizes the listing of an import only if this process has made the folder's finder.
     for name in (top, os.getcwd()):
@@ -59,6 +61,7 @@ def main(result_limit: str, results: str) -> None:
     faulthandler.enable()
     runner = Runner(int(result_limit), results == "pickle", folder, output, setup, initializer, int(os.environ.get(CALLS_VARIABLE, 0)))
     if unfinished is not None:
+        runner.lost = (), ""  # The program has changed something, so the call is due the result of a new pool.
         folder.discard_writes()
         serve(unfinished)
         del unfinished

@@ -3,7 +3,6 @@
 import contextlib
 import os
 import sys
-import threading
 import time
 import traceback
 import types
@@ -12,13 +11,13 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
 
-from .._errors import GridError, NotReproducibleError
-from . import kept, script, script_state
+from .._errors import GridError
+from . import history, kept, script, script_state
+from .background import awaiting_background
 from .encode import OversizeError, encode, named_classes
 from .files import WorkFolder
 from .hints import add_hint
 from .messages import BATCH_BYTES, RECORD, STUB_MARK, Control, Inputs, Outcome, Pickled, Settings, Setup, State
-from .objects import is_own_module
 from .output import Output
 from .paths import check_result, has_worker_path, result_to_worker, to_client, to_worker
 from .restart import become_child
@@ -31,7 +30,6 @@ from .withheld import forget_refusals, raise_if_caught
 
 BATCH_SECONDS = 0.5
 """A batch that takes longer was sized by faster calls. The worker then returns the rest, so that other workers can share it."""
-_THREAD_SECONDS = 10
 _ERROR_BYTES = 2**20
 _TRACEBACK_CHARACTERS = 50_000
 _STUB_MARK = os.path.abspath(f"{__file__}/../../../{STUB_MARK}")
@@ -80,6 +78,9 @@ class Runner:
         self._pickle_results = pickle_results
         self._max_calls = max_calls
         self._calls = 0
+        self.lost = setup.lost
+        self._advanced: list[str] = []
+        """What the calls of earlier shards have changed in the only worker of a job."""
         self._scan_seconds = 0.0
         self._failed_start: Ending | None = None
         self._last: tuple[Pickled, Any] | None = None
@@ -88,6 +89,7 @@ class Runner:
         """A failure is reported as the outcome of every call, because only an outcome can carry the exception."""
         self._state = settings.state
         set_environment(self._setup.variables, settings.state)
+        unseeded = history.shared_generators()
         if self._setup.top:
             try:
                 with self._output.discarded():
@@ -113,9 +115,12 @@ class Runner:
                 self._folder.keep_files()
             except BaseException as error:
                 self._failed_start = Outcome.INITIALIZER_RAISED, self._describe(error)
+        history.start(unseeded)
 
     def run(self, shard: Shard, mark: Callable[[int], object]) -> bool:
         """Returns False if a new process must run the rest."""
+        if self._setup.is_only_worker:
+            self._advanced = [*self.lost[0], *history.advanced()]
         begin = last = time.perf_counter()
         for item in range(shard.finished, len(shard.calls)):
             call = shard.calls[item]
@@ -165,9 +170,9 @@ class Runner:
         shard.add(outcome, seconds, payload)
         if outputs and outputs[0]:
             shard.add(Outcome.FILES, 0, encode(outputs, sys.maxsize))
-        if any(report := (searches, *self._folder.take_changes())) or has_waited:
+        if any(report := ([*self._folder.take_exclusive(), *searches], *self._folder.take_changes())) or has_waited:
             shard.has_report = True
-            shard.add(Outcome.REPORT, 0, encode(report, sys.maxsize))
+            shard.add(Outcome.REPORT, 0, encode((*report, self._advanced), sys.maxsize))
         if printed:
             shard.add(Outcome.PRINTED, 0, encode(printed, sys.maxsize))
 
@@ -198,18 +203,17 @@ class Runner:
                 if modules != len(sys.modules) and not written:
                     self._folder.discard_imports_writes()
                 try:
-                    with deadline(time_limit) if time_limit else contextlib.nullcontext():
-                        threads = threading.enumerate()
+                    with deadline(time_limit) if time_limit else contextlib.nullcontext(), awaiting_background():
                         forget_refusals()
                         value = awaited(target(*args, **kwargs))
                         raise_if_caught()
-                        if threading.active_count() > 1:
-                            _join_new_threads(threads)
                     break
                 except Exception as error:
                     if (retries := retries - 1) < 0:
                         raise
                     print(f"corpgrid: a call raised {type(error).__name__}, and is tried again", file=sys.stderr)
+            if self.lost[0]:
+                history.check_unused(*self.lost, function[1], arguments[1])
             del args, kwargs, in_function, in_arguments
             if type(value) is kept.Unkept:
                 value, keeps = tuple(value), False
@@ -298,18 +302,6 @@ class Runner:
             return encode((error, text, None), limit)
         except Exception:
             return encode((RuntimeError(f"the call raised a {type(error).__name__} that cannot be sent"), text, None), limit)
-
-
-def _join_new_threads(earlier: list[threading.Thread]) -> None:
-    """A pool waits for the program's threads at its end. Here only a result can carry what they write."""
-    for thread in set(threading.enumerate()).difference(earlier):
-        code = getattr(thread, "_target", None) or getattr(thread, "function", type(thread))
-        module = getattr(code, "__module__", None) or "builtins"
-        if not thread.daemon and (module not in sys.modules or is_own_module(module)):
-            thread.join(_THREAD_SECONDS)
-            if thread.is_alive():
-                message = f"The thread {thread.name} still runs {_THREAD_SECONDS} s after its call, so its work would be lost."
-                raise NotReproducibleError("NOT_SENT", message, fix="Join it in the call, or start it with daemon=True.")
 
 
 def _has_no_state(function: types.FunctionType) -> bool:

@@ -11,6 +11,7 @@ import hashlib
 import io
 import os
 import pathlib
+import re
 import shutil
 import stat
 import sys
@@ -18,7 +19,7 @@ import tempfile
 import time
 import types
 import weakref
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from typing import Any
 
 from .._errors import OutputError
@@ -26,7 +27,7 @@ from . import paths
 from .encode import OversizeError
 from .messages import CONTINUED, Layout
 from .patterns import found_by, is_cache, literal_start, matches
-from .scan import FOLDER, Version, scan, unrecorded
+from .scan import FOLDER, Version, mode_of, scan, unrecorded
 from .system import descriptors_of, remove_unless_open
 from .withheld import is_own_caller
 
@@ -36,6 +37,8 @@ _NEW_PATHS = {"os.mkdir": 0, "os.rename": 1, "os.link": 1, "os.symlink": 1}
 """Audit events, each with the place of the path that it creates among its arguments."""
 _CHANGES = ("os.remove", "os.rmdir", "os.chmod", "os.rename")
 """Those whose first argument must exist."""
+_STRICT_MKDIR = re.compile(r"\bmkdir\b(?![^;&|]*[\s'](-\w*p|--parents))")
+"""In a command, or in the list of its arguments."""
 _STANDARD = ("corpgrid", *sys.stdlib_module_names - {"importlib", "tempfile", "threading", "traceback", "linecache"})
 """The modules that use a path because their caller has named it."""
 
@@ -130,6 +133,7 @@ class WorkFolder:
         self._appended: set[str] = set()
         self._exclusive: list[str] = []
         """The folders that it has made with a call that fails if they exist."""
+        self._runs_mkdir = False
         self._private: set[str] = set()
         """The files that it has made under names of its own in places that no scan covers."""
         self._writers: list[Any] = []
@@ -161,6 +165,8 @@ class WorkFolder:
         self._exclusive.clear()
         self._private.clear()
         self._sent = set(self._known)
+        self._modes = {folder: mode_of(folder) for folder in self._folders_of(self._sent)}
+        """Of the sent folders, and zero for one whose mode the call has set."""
         self._digests: dict[str, bytes] = {}
         """Of the sent files, before a call wrote to them."""
         self._digests.update(
@@ -168,6 +174,14 @@ class WorkFolder:
         )
         self._keeps_content.clear()
         self.written.clear()
+
+    def _folders_of(self, found: Iterable[str]) -> set[str]:
+        """Those above these paths and below the working directory."""
+        folders, start = set[str](), os.path.join(self._cwd, "")
+        for path in found:
+            while (path := os.path.dirname(path)).startswith(start) and path not in folders:
+                folders.add(path)
+        return folders
 
     def discard_imports_writes(self) -> None:
         for path in self.written:
@@ -213,7 +227,11 @@ class WorkFolder:
                     and os.path.abspath(args[0]) not in self._checked
                 ):
                     self._exclusive.append(glob.escape(self._name_of(os.fsdecode(args[0]))))
+                if event == "os.chmod" and is_own_caller("os", "pathlib", "corpgrid") and os.path.isdir(args[0]):
+                    self._modes[os.path.abspath(os.fsdecode(args[0]))] = 0
                 self._note_write(os.fsdecode(args[_NEW_PATHS.get(event, 0)]), is_new=event in _NEW_PATHS)
+        elif event in ("os.system", "subprocess.Popen"):
+            self._runs_mkdir |= bool(_STRICT_MKDIR.search(str(args[:2])))
         elif event == "open":
             with contextlib.suppress(OSError, TypeError):  # A descriptor has no path.
                 given = os.fsdecode(args[0])
@@ -281,10 +299,14 @@ class WorkFolder:
         found = {path for path in changed if not path.endswith(os.sep) and self._is_output(path)}
         folders = {path for path in changed if path.endswith(os.sep) and self._is_output_folder(path)}
         details = self._details_of({path: changed[path] for path in found | folders})
+        modes = self._take_modes() if is_whole else {}
+        if self._runs_mkdir:
+            self._exclusive += [glob.escape(self._name_of(path)) for path in self._folders_of(changed) - self._modes.keys()]
         self._known.update(changed)
         updated = [self._name_of(path) for path in found if self._keeps_content.get(path)]
         is_small = sum(changed[path][1] - self._continued.get(path, 0) for path in found) <= limit
         contents = {self._name_of(path): self._content_of(path) for path in sorted(found) if is_small}
+        kept = next(filter(None, map(paths.worker_path_in, contents.values())), None)
         # What is still written to a removed file would be lost.
         for path in (removed := remove_unless_open(found - self._sent)):
             del self._known[path]
@@ -293,11 +315,22 @@ class WorkFolder:
             each.clear()
         if not is_small:
             raise OversizeError
+        if kept:
+            message = f"A binary file of the call contains the worker's path {kept}, which cannot be translated there."
+            raise OutputError("OUTPUT_REFUSED", message, fix="Pass and store relative paths.")
         if descriptors_of(found - removed):
             _check_finalizers()
         bases = {name: digest for name, digest in self._digests.items() if name in contents}
         self._digests.update((name, hashlib.sha256(contents[name]).digest()) for name in map(self._name_of, found - removed))
-        return contents | {f"{self._name_of(path)}/": b"" for path in folders}, bases, updated, details
+        contents |= dict.fromkeys([*modes, *(f"{self._name_of(path)}/" for path in folders)], b"")
+        return contents, bases, [*updated, *modes], details | modes
+
+    def _take_modes(self) -> dict[str, tuple[int, int]]:
+        """The details of the folders whose modes have changed."""
+        now = {path: mode for path, known in self._modes.items() if (mode := mode_of(path)) != known and stat.S_ISDIR(mode)}
+        self._modes.update(now)
+        wanted = [path for path in now if os.name == "posix" and path.startswith(self._cwd + os.sep) and self._is_output_folder(path)]
+        return {f"{self._name_of(path)}/": (now[path], 0) for path in wanted}
 
     def _details_of(self, versions: dict[str, Version]) -> dict[str, tuple[int, int]]:
         """The modes and times that the program has chosen, also for the folders of these paths."""
@@ -348,11 +381,15 @@ class WorkFolder:
         return is_cache(folder, os.path.relpath(path, folder).replace(os.sep, "/"))
 
     def take_searches(self, counts: bool) -> list[tuple[str, int | None]]:
-        """Call it before the outputs are removed. A folder that the call has made was missed only if the call needed a new one."""
+        """Call it before the outputs are removed. A folder that the call has made was not missed."""
         searches, self._searches = self._searches, {}
         whole = [(each, os.path.join(glob.escape(self._cwd), each)) for each in searches]
-        exclusive, self._exclusive = [(each, 0) for each in self._exclusive if not os.path.isabs(each)], []
-        return [*exclusive, *((each, len([*found_by(path)]) if counts else None) for each, path in whole if not os.path.isdir(path))]
+        return [(each, len([*found_by(path)]) if counts else None) for each, path in whole if not os.path.isdir(path)]
+
+    def take_exclusive(self) -> list[tuple[str, int | None]]:
+        """Further searches: the folders that the call has made in a way that fails if they exist."""
+        exclusive, self._exclusive, self._runs_mkdir = self._exclusive, [], False
+        return [(each, 0) for each in exclusive if not os.path.isabs(each)]
 
     def take_changes(self) -> tuple[list[str], dict[str, bytes]]:
         """Those that cannot be returned, and those that are discarded."""

@@ -184,6 +184,9 @@ class Setup(NamedTuple):
     variables: Sequence[tuple[str, str | bool]] = ()
     """The client's environment variables. True stands for a withheld one."""
     top: TopSource | None = None
+    is_only_worker: bool = False
+    lost: tuple[Sequence[str], str] = (), ""
+    """What calls had advanced in the worker that a miss has replaced (history.py), and how to avoid that."""
 
 
 STUB_MARK = ".stub-imported"
@@ -209,8 +212,9 @@ class Outcome(enum.IntEnum):
     GENERATOR = 7
     FILES = 8
     """It belongs to the preceding call. The payload encodes its outputs by name, their earlier hashes, the names of those that
-    were appended to or read first, and their modes and times, with zero for an ordinary one. The name of a folder ends with a slash.
-    The content of a link is its target. With the mode `CONTINUED`, it is what the call has added to a file that the top has opened."""
+    were appended to, read first, or are folders with a new mode, and their modes and times, with zero for an ordinary one.
+    The name of a folder ends with a slash. The content of a link is its target. With the mode `CONTINUED`, it is what the call has
+    added to a file that the top has opened."""
     NEEDS_PACKAGES = 9
     """The worker has imported a `STUB`, so the call must run in an environment with all packages."""
     REMARKS = 10
@@ -220,7 +224,7 @@ class Outcome(enum.IntEnum):
     TOP_RAISED = 12
     REPORT = 13
     """It follows a call that may have used files. The payload encodes the patterns for which it has searched, each with the number of
-    matches or None, its changes that cannot be returned, and the files that imports or the top of the script have written, each with
-    its hash if they first checked for it."""
+    matches or None, its changes that cannot be returned, the files that imports or the top of the script have written, each with
+    its hash if they first checked for it, and what earlier shards have advanced (history.py)."""
     PRINTED = 14
     """The payload encodes what the preceding call has printed beyond the size of the log, as pairs of a descriptor and bytes."""

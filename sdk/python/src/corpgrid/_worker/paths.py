@@ -94,11 +94,18 @@ def check_result(payload: bytes | bytearray) -> None:
         if os.fsencode(path := f"{temporary}/{name}") in payload:
             message = f"The result names {path}, which is a temporary file or folder of the worker, and does not arrive."
             raise ResultError("RESULT_NOT_DATA", message, fix='Write it below the working directory, as with tempfile\'s dir=".".')
+    if found := worker_path_in(payload):
+        message = f"The result contains the worker's path {found} inside an object, where it cannot be translated."
+        raise ResultError("RESULT_NOT_DATA", message, fix="Pass and return relative paths.")
+
+
+def worker_path_in(payload: bytes | bytearray) -> str | None:
+    """That of an existing file. Pickles and tracebacks name source files without needing them."""
     for client, worker in roots:
         for path, _ in scan(worker) if worker not in client and os.fsencode(worker + os.sep) in payload else ():
             if not path.endswith((".py", os.sep)) and os.fsencode(path) in payload:
-                message = f"The result contains the worker's path {path} inside an object, where it cannot be translated."
-                raise ResultError("RESULT_NOT_DATA", message, fix="Pass and return relative paths.")
+                return path
+    return None
 
 
 def to_worker(value: Any) -> Any:

@@ -36,6 +36,14 @@ def _version_of(entry: os.DirEntry[str], path: str) -> Version:
     return status.st_mtime_ns, status.st_size, status.st_mode
 
 
+def mode_of(path: str) -> int:
+    """Zero if nothing is there."""
+    if _statx is None:
+        return os.lstat(path).st_mode if os.path.lexists(path) else 0
+    is_found = _statx(_AT_FDCWD, os.fsencode(path), _AT_SYMLINK_NOFOLLOW | _AT_EMPTY_PATH, _STATX_MODE_MTIME_AND_SIZE, _buffer) == 0
+    return _STATX.unpack_from(_buffer)[0] if is_found else 0
+
+
 def exists_unrecorded(path: str) -> bool:
     return _statx(_AT_FDCWD, os.fsencode(path), _AT_EMPTY_PATH, 0, _buffer) == 0 if _statx else os.access(path, os.F_OK)
 

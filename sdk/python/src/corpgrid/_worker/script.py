@@ -11,6 +11,7 @@ import sys
 import tempfile
 import types
 import warnings
+from collections.abc import Callable
 from importlib.machinery import ModuleSpec
 from typing import Any
 
@@ -19,6 +20,7 @@ import cloudpickle
 from . import paths
 from .messages import TopSource
 from .rename import replace
+from .sources import sources_of
 
 FILE_VARIABLE = "CORPGRID_SCRIPT_DEFINITIONS"
 _main = types.ModuleType("__main__")
@@ -48,6 +50,10 @@ def start() -> None:
         _digests.update(
             {name: digest_of(value) for name, value in from_top.items() if type(value) in (dict, list, set) and name[:2] != "__"}
         )
+
+
+def sources_of_global(name: str, follows: Callable[[str], bool]) -> set[str]:
+    return sources_of(name, _top[0].text, follows) if _top else set()
 
 
 def digest_at_start(name: str) -> bytes:

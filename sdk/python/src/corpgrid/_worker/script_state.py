@@ -6,13 +6,15 @@ A variable is loaded when a call first needs it, and never again. A call that br
 import contextlib
 import functools
 import importlib
+import pickle
 import types
 from collections.abc import Callable
 from typing import Any
 
 import cloudpickle
 
-from . import script
+from .._errors import RUN_MAIN_FIX
+from . import history, script
 from .messages import Key, Script, Stream, Variable
 from .module_values import ABSENT, can_be_refilled, is_data, refill
 from .objects import is_own_module, tracked_id
@@ -26,6 +28,9 @@ _held: dict[Key, tuple[bytes, object]] = {}
 """The digest of each loaded variable, and a token of its load. Variables share their objects only if they come from the same load."""
 _current: list[Script] = []
 """Those that need no work."""
+_differing: set[str] = set()
+"""The globals to which the top has given other data here than on the client."""
+_PLUMBING = ("logging", "threading", "_thread", "concurrent", "multiprocessing", "queue", "_io")
 is_new = True
 """The process was started for the current call, so another one would be no better."""
 
@@ -99,10 +104,15 @@ def receive(sent: Script, load: Callable[[Stream], Any]) -> None:
             if type(_namespace(module).get(name)) is Withheld and name in script.from_top:  # The program has undone its change.
                 _namespace(module)[name] = script.from_top[name]
         for variable, value in zip(variables, () if is_own else values, strict=False):
+            if not variable.digest and not _is_like(script.from_top.get(variable.key[1]), value):
+                _differing.add(variable.key[1])
             # What the initializer or a call has assigned stays, as in a forked worker.
             if variable.key[0] not in _imported and _is_untouched(variable.key):
                 _assign(variable, to_worker(value), is_alone=len(variables) == 1)
         _held.update({each.key: (each.digest, token) for each in variables if each.key not in _held})
+    for variables, stream in sent.groups if _differing else ():
+        for name in (each.key[1] for each in variables if stream is None):
+            _withhold_if_mismatched(name)
     if not is_outdated:
         _current[:] = [sent, *_current[:7]]
 
@@ -111,6 +121,30 @@ def _equal_top(variables: tuple[Variable, ...], values: Any) -> bool:
     """The worker then keeps its own objects, to which libraries may refer."""
     digests = [script.digest_at_start(each.key[1]) for each in variables]
     return all(digests) and digests == [*map(script.digest_of, values)]
+
+
+def _is_like(own: object, sent: object) -> bool:
+    """Equal sets, or an array and its copy, may have different pickles."""
+    with contextlib.suppress(Exception):
+        if (own == sent) is True:
+            return True
+    with contextlib.suppress(Exception):
+        return script.digest_of(pickle.loads(pickle.dumps(own, 5))) == script.digest_of(sent)
+    return True
+
+
+def _holds_data(name: str) -> bool:
+    kind = type(script.from_top.get(name))
+    is_code = issubclass(kind, type | types.FunctionType | types.ModuleType)
+    return name in script.from_top and not is_code and str(kind.__module__).partition(".")[0] not in _PLUMBING
+
+
+def _withhold_if_mismatched(name: str) -> None:
+    """The worker's own object must not meet the client's version of the data from which the top has built it."""
+    is_own = _holds_data(name) and script.namespace.get(name) is script.from_top[name]
+    if is_own and (source := min(_differing & script.sources_of_global(name, _holds_data), default=None)):
+        message = f"The top of the script computes {name} from {source}, which has another value each time that it runs."
+        script.namespace[name] = Withheld(message, RUN_MAIN_FIX)
 
 
 def _is_untouched(key: Key) -> bool:
@@ -129,6 +163,7 @@ def _assign(variable: Variable, value: Any, is_alone: bool) -> None:
         refill(original, value)
         value = original if is_alone else value
     _namespace(module)[name] = value
+    history.note(name)
     if callable(value) and getattr(value, "__qualname__", None) == name:
         script.define(value)
 

@@ -26,8 +26,12 @@ def is_own_caller(*through: str) -> bool:
 
 
 def _is_own(frame: types.FrameType) -> bool:
+    return is_own_name(str(frame.f_globals.get("__name__")))
+
+
+def is_own_name(module: str) -> bool:
     # A function that has travelled by value may be of a module that the worker lacks.
-    return (module := str(frame.f_globals.get("__name__"))) not in sys.modules or is_own_module(module)
+    return module not in sys.modules or is_own_module(module)
 
 
 class Withheld:
