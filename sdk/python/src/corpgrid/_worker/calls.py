@@ -213,7 +213,7 @@ class Runner:
                         raise
                     print(f"corpgrid: a call raised {type(error).__name__}, and is tried again", file=sys.stderr)
             if self.lost[0]:
-                history.check_unused(*self.lost, function[1], arguments[1])
+                history.check_unused(*self.lost, target)
             del args, kwargs, in_function, in_arguments
             if type(value) is kept.Unkept:
                 value, keeps = tuple(value), False

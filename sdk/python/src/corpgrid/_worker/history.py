@@ -3,11 +3,11 @@
 import pickle
 import random
 import sys
+import types
 from collections.abc import Collection
 from typing import Any
 
 from .._errors import NotReproducibleError
-from .messages import Script
 from .script import namespace
 
 _SHARED = "the generator of random", "the generator of numpy.random"
@@ -52,9 +52,10 @@ def advanced() -> list[str]:
     return [name for name, first in _first.items() if _current(name) not in (first, None)]
 
 
-def check_unused(lost: Collection[str], fix: str, *scripts: Script | None) -> None:
-    """After a call that has these globals. `lost` is what had `advanced` in the worker that this one replaces."""
-    named = (each.key[1] for script in scripts if script for variables, _ in script.groups for each in variables)
+def check_unused(lost: Collection[str], fix: str, function: object) -> None:
+    """After a call. `lost` is what had `advanced` in the worker that this one replaces."""
+    # The globals that travel with a call include many that it never reads.
+    named = function.__code__.co_names if type(function) is types.FunctionType else ()
     if name := min({*named, *advanced()}.intersection(lost), default=None):
         message = f"The call uses {name}, which earlier calls had changed on a worker that was replaced because it lacked a file."
         raise NotReproducibleError("NOT_SENT", message, path="files", fix=fix)
