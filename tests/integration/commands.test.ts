@@ -150,10 +150,8 @@ it('continues from its applied files that git ignores, and gives them one time t
   expect(await timeOf('stamp')).toBe(await timeOf('out/log'));
   await writeFiles(folder, { 'out/log': 'edited' });
   // A command that replaces the edited file does not read it, so only `run --apply` would send it.
-  const { id } = JSON.parse(
-    (await corpgrid('run', '--no-wait', '--json', '--', 'sh', '-c', 'mkdir -p out; cd out; printf 3 > log')).stdout,
-  );
-  const third = await corpgrid('results', id, '--wait', '--apply');
+  const submitted = await corpgrid('run', '--no-wait', '--json', '--', 'sh', '-c', 'mkdir -p out; cd out; printf 3 > log');
+  const third = await corpgrid('results', JSON.parse(submitted.stdout).id, '--wait', '--apply');
   const [, job = ''] = /out\/log was not uploaded.*delete both and run .* results (\S+) --apply/.exec(third.stderr) ?? [];
   expect([third.code, await readFiles(folder)]).toMatchObject([1, { 'out/log': 'edited', 'out/log.job': '3' }]);
   for (const name of ['out/log', 'out/log.job']) await rm(path.join(folder, name));

@@ -23,7 +23,8 @@ function endsOf(files: readonly Timed[]): number[] {
 }
 
 function countBelow(sorted: readonly number[], limit: number): number {
-  let [low, high] = [0, sorted.length];
+  let low = 0;
+  let high = sorted.length;
   while (low < high) {
     const middle = (low + high) >> 1;
     if ((sorted[middle] ?? limit) < limit) low = middle + 1;

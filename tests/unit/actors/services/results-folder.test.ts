@@ -13,7 +13,7 @@ it('gives a bucket a copy for a link to a file, and unverified files in their ow
   const listing = encodeListing([fileOf('a', 'first'), fileOf('b', 'second'), { type: 'link', path: 'in/latest', target: '../b' }]);
   const set = Buffer.concat([listing, Buffer.from('firstsecond')]);
   const attachment = { kind: 'files', ...objectOf(set), base64: set.toString('base64') };
-  const result = { output: objectOf(Buffer.from('hi')), outputBase64: btoa('hi') };
+  const result = { input: {}, output: objectOf(Buffer.from('hi')), outputBase64: btoa('hi') };
   const reports = [
     { shard: 0, ...result, attachment },
     { shard: 1, ...result, attachment: { ...attachment, unverified: true } },

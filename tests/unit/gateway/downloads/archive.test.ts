@@ -113,7 +113,7 @@ it('refuses more output files than its limit before it writes anything', async (
   const listing = encodeListing(['a', 'b'].map((path) => ({ ...file, path })));
   const report = { output: { sha256: sha256Hex(listing), size: listing.length }, outputBase64: listing.toString('base64') };
   const jobs = {
-    shardReports: async () => [0, 1].map((shard) => ({ ...report, shard, outputPatterns: ['*'] })),
+    shardReports: async () => [0, 1].map((shard) => ({ ...report, shard, input: {}, outputPatterns: ['*'] })),
     receipts: async () => [],
   };
   let written = 0;

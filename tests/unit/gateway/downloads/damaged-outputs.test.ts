@@ -35,8 +35,8 @@ async function firstArchive(bytes: Buffer, damagedAt: number | null, outputPatte
     await writeFile(file, (await readFile(file)).fill(0xff, damagedAt, damagedAt + 1));
   }
   const reports = [
-    { shard: 0, output, outputPatterns },
-    { shard: 1, output: await disk.put(Buffer.from('ok')) },
+    { shard: 0, input: {}, output, outputPatterns },
+    { shard: 1, input: {}, output: await disk.put(Buffer.from('ok')) },
   ];
   const jobs = { shardReports: async () => reports, receipts: async () => [] };
   const job = { id: 'job', name: 'job', state: 'done', shards: 2, reasons: [], hasOutputs: outputPatterns !== undefined };
