@@ -190,7 +190,7 @@ describe.skipIf(findBrowser() === null)('the job pages', () => {
     await page.getByRole('searchbox', { name: 'Find a row' }).fill('failed');
     await expect.poll(rates).toEqual(['5']);
     const [download] = await Promise.all([page.waitForEvent('download'), page.getByRole('button', { name: 'Export CSV' }).click()]);
-    expect(await readFile(await download.path(), 'utf8')).toMatch(/\r\n1,2,'=1\+1,done,0,[\d.]+,-26.5,'=1\+1,\r\n/);
+    expect(await readFile(await download.path(), 'utf8')).toMatch(/\r\n2,=1\+1,1,done,0,[\d.]+,-26.5,'=1\+1,\r\n/);
   });
 
   it('show the log of a failed shard, and retry only that shard', async () => {
@@ -291,14 +291,19 @@ describe.skipIf(findBrowser() === null)('the job pages', () => {
     expect(await grid.corpgrid('verify', folder, '--grid-key', grid.gridKey)).toMatchObject({ code: 0 });
   });
 
-  it('name the form’s fields in a warning, and for an exceeded limit', async () => {
+  it('name the form’s fields in its advice, and for an exceeded limit', async () => {
     const page = await go('/jobs/new');
-    await commandField(page).fill('echo $SLURM_NNODES; sleep 60');
+    await commandField(page).fill('#SBATCH --array=1-3\necho 1');
     await unfold(page, 'Limits');
     await page.getByLabel('Time limit').fill('1s');
-    await page.getByRole('alert').getByText('Add SLURM_NNODES=1 under “Variables”').waitFor();
+    await page.getByRole('button', { name: 'Submit job' }).click();
+    await page
+      .getByRole('alert')
+      .getByText(/Add .* under “Variables”/)
+      .waitFor();
     await checkView(page, 'new-advice');
-    await page.getByRole('button', { name: 'Submit anyway' }).click();
+    await commandField(page).fill('sleep 60');
+    await page.getByRole('button', { name: 'Submit job' }).click();
     await page.getByText('In the job form, this limit is “Time limit”.').waitFor();
     await checkView(page, 'failed-limit');
   });

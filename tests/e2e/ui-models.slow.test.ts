@@ -184,7 +184,7 @@ function modelAndTrustTests(ui: RealGridUi): void {
     await page.getByText(/median of \d+ recent completions/).waitFor();
     await page.getByText('It fits on 2 of 2 devices').waitFor();
     await checkView(page, 'model');
-    expect((await grid.corpgrid('models')).stdout).toMatch(/FIRST TOKEN[^]* \d+ms/);
+    expect((await grid.corpgrid('models')).stdout).toMatch(/FIRST TOKEN[^]* \d+ ms/);
     await page.goto(`${grid.url}/models`);
     await page.getByText('ready on 2 devices').waitFor();
     await checkView(page, 'models');
@@ -225,7 +225,7 @@ function modelAndTrustTests(ui: RealGridUi): void {
   });
 
   it('filter the usage by the address, and export it without formulas', async () => {
-    const page = await open('/usage?find==app');
+    const page = await open('/usage?by=model&find==app');
     await page.getByRole('row', { name: /^=app default/ }).waitFor();
     const lines = (await download(page, button(page, 'Export CSV'))).trim().split('\r\n');
     expect(lines).toEqual([expect.stringContaining('tenant,key,'), expect.stringContaining(",default,'=app,")]);

@@ -48,7 +48,7 @@ describe('a grid of current agents', () => {
   it('uploads no file again for other times in the same order, and reuses the result with --cache', async () => {
     const { folder, corpgrid } = await staleFolder({ other: 'job' });
     // make lists the project, so its first download is a change.
-    await corpgrid('run', ...MAKE);
+    await corpgrid('run', '--json', ...MAKE);
     const first = JSON.parse((await corpgrid('run', '--json', ...MAKE)).stdout) as JobSummary;
     await utimes(path.join(folder, 'report.txt'), 1, 1);
     const second = await corpgrid('run', '--json', '--out', 'results', '--cache', ...MAKE);
