@@ -206,6 +206,22 @@ it('reuses the other shards of a job with a network after a file is added, and l
   expect(await shell(`${run} -- sh -c 'echo r*'`)).toMatchObject({ code: 0, stdout: 'rate results\n' });
 });
 
+it('shows a job with --from the downloads of other jobs, but not those of its source', async () => {
+  const { shell } = await home({});
+  const { stdout } = await shell(`rm rate; corpgrid run -- touch other.csv; corpgrid run --json -- touch source.csv`);
+  for (let round = 0; round < 2; round += 1) {
+    const run = await shell(`corpgrid run --from ${JSON.parse(stdout).id} -- sh -c 'echo *.csv */*.csv'`);
+    expect(run, run.stderr).toMatchObject({ code: 0, stdout: 'source.csv results/other.csv\n', warnings: [] });
+  }
+});
+
+it('reuses the result of a job with --from after its first download', async () => {
+  const { shell } = await home({});
+  const { stdout } = await shell('corpgrid run --json --out ../first -- touch source.csv');
+  const run = `corpgrid run --cache --from ${JSON.parse(stdout).id} -- cp source.csv copy.csv`;
+  expect((await shell(`${run}; ${run}`)).stderr).toContain('1 result reused');
+});
+
 it('reuses the result of a run without --cache, unless its downloads change a listing', async () => {
   const { shell } = await home({
     'project/.gitignore': 'ignored\n',

@@ -15,7 +15,8 @@ import type { JobOrigin } from '../pack/job-origin.ts';
 import { REASONS } from '../pack/left-out.ts';
 import { OWN_STDIN } from '../pack/pack-stdin.ts';
 import { ARCHIVE, type Packing } from '../pack/packing.ts';
-import type { FoundFile } from '../pack/walk-files.ts';
+import { type FoundFile, isFolder } from '../pack/walk-files.ts';
+import { namesDownloads } from './capture-list.ts';
 import { UserDisk } from './user-disk.ts';
 import type { UserSettings } from './user-settings.ts';
 
@@ -30,6 +31,7 @@ export interface FirstUpload {
   readonly home: string;
   readonly view: Capture;
   readonly disk: UserDisk;
+  readonly hidesDownloads: JobOrigin['hidesDownloads'];
   /** The files that every shard has at their local paths, and the folders above them. */
   readonly sent: ReadonlySet<string>;
   /** The other paths of its bundles, among which are their links. */
@@ -52,7 +54,7 @@ export function isOuterInput({ folder }: Packing, workdir: string, name: string)
   return real !== undefined && !(real === location && folder === workdir && pathBelow(folder, real));
 }
 
-type GivenUpload = Omit<FirstUpload, 'disk' | 'sent' | 'others' | 'shardFolders' | 'ownFiles'>;
+type GivenUpload = Omit<FirstUpload, 'disk' | 'hidesDownloads' | 'sent' | 'others' | 'shardFolders' | 'ownFiles'>;
 
 /** Why a trial would not show what the job's shards use. */
 export function trialObstacle({ packing, job, view, workdir, environment }: GivenUpload): string | undefined {
@@ -74,21 +76,26 @@ export function hasGridFiles({ from, buckets }: JobSpec): boolean {
   return (from ?? buckets?.inputs ?? buckets?.each) !== undefined;
 }
 
-/**
- * What shards never see: the files that this run creates, and the one that gets its messages. A job with files from the grid has those
- * in place of the earlier downloads.
- */
-function hiddenPaths({ packing, spec, workdir }: GivenUpload): string[] {
+/** The files that this run creates, and the one that gets its messages. */
+function pathsOfThisRun({ packing }: GivenUpload): string[] {
   const isOfThisRun = (location: string): boolean => {
     const stats = ifPossible(() => statSync(location));
     return !stats?.size || stats.ino === ifPossible(() => fstatSync(2).ino);
   };
-  return [...packing.written].flatMap(([location, { reason }]) =>
-    (reason === REASONS.written && isOfThisRun(location)) || (hasGridFiles(spec) && path.dirname(location) === workdir) ? location : [],
-  );
+  return [...packing.written].flatMap(([location, { reason }]) => (reason === REASONS.written && isOfThisRun(location) ? location : []));
 }
 
-export function firstUploadOf(given: GivenUpload): FirstUpload {
+/** The downloads that a search would find beside a job's files from the grid, although they are the same results. */
+async function replacedDownloads({ packing, spec: { from } }: GivenUpload, inRoot: readonly string[]): Promise<string[]> {
+  if (from === undefined) return [];
+  // The earlier runs of a pipeline had other jobs.
+  if (packing.options.pipeline !== undefined) return [...inRoot];
+  const { downloadedIn } = await import('../results/downloaded-paths.ts');
+  const folders = new Set(Array.from(packing.written.values(), ({ destination }) => destination));
+  return (await Promise.all([...folders].filter(isFolder).map((folder) => downloadedIn(folder, from)))).flat();
+}
+
+export async function firstUploadOf(given: GivenUpload): Promise<FirstUpload> {
   const { packing, job, spec, workdir, home, shardFiles } = given;
   const isInPlace = (file: FoundFile): boolean => file.location === path.join(workdir, file.path);
   const own = new Set(shardFiles.map(({ location }) => location));
@@ -101,8 +108,15 @@ export function firstUploadOf(given: GivenUpload): FirstUpload {
     if (mapShardCount(spec) === 1) addSteps(sent, location);
     else addSteps(shardFolders, path.dirname(location));
   const others = Array.from(packing.times.keys(), (name) => path.join(workdir, name)).filter((each) => !sent.has(each) && !isOwn(each));
-  const disk = new UserDisk(workdir, home, hiddenPaths(given), undefined, job.exclude);
-  return { ...given, disk, sent, others: new Set(others), shardFolders, ownFiles: [...shared, ...shardFiles] };
+  const inRoot = [...packing.written.keys()].filter((location) => path.dirname(location) === workdir);
+  const hidden = [...pathsOfThisRun(given), ...(await replacedDownloads(given, inRoot))];
+  // Such a job has all names in its key, which its own first download must not change.
+  const isKeyed = spec.cache === true && hasGridFiles(spec);
+  const shown = inRoot.filter((location) => !hidden.includes(location));
+  const unnamed = isKeyed && !namesDownloads(workdir, job.run, shown.length > 0) ? shown : [];
+  const disk = new UserDisk(workdir, home, [...hidden, ...unnamed], undefined, job.exclude);
+  const hidesDownloads = unnamed.length > 0 || undefined;
+  return { ...given, disk, hidesDownloads, sent, others: new Set(others), shardFolders, ownFiles: [...shared, ...shardFiles] };
 }
 
 /** The active environment that the grid has built, and the Python from which it was made. */

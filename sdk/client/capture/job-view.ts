@@ -39,7 +39,7 @@ export function startView(packing: Packing, job: FileWork, environment: PackedEn
   return {
     work: job,
     async complete(spec, shardFiles): Promise<Captured> {
-      const first = firstUploadOf({ packing, job, spec, workdir, home: local['HOME'] ?? homedir(), view, shardFiles, environment });
+      const first = await firstUploadOf({ packing, job, spec, workdir, home: local['HOME'] ?? homedir(), view, shardFiles, environment });
       const isChecked = packing.isChecked({ ...job, watch: undefined });
       const isRemembered = (options.usesList ?? options.captureHost !== undefined) && isChecked && readScan(listName) !== null;
       const preset = packing.isChecked(job) ? presetOf(first) : undefined;
@@ -47,6 +47,7 @@ export function startView(packing: Packing, job: FileWork, environment: PackedEn
       const origin = {
         captureList: listName,
         outFolders: [...first.disk.written],
+        hidesDownloads: first.hidesDownloads,
         withheldVariables: [...settings.withheld],
         replaced: builtPrefixes(first),
         recipe: recipeOf(first, settings),
@@ -69,7 +70,7 @@ export function startView(packing: Packing, job: FileWork, environment: PackedEn
       return {
         changes: { env: { ...spec.env, ...captureVariable(view) }, ...(bundles && { bundles }) },
         objects: [...objects, ...settings.objects],
-        origin: { ...origin, hidesDownloads },
+        origin: { ...origin, ...(hidesDownloads && { hidesDownloads }) },
         repair: async (...order) => (capture ??= await open()).repair(...order),
       };
     },

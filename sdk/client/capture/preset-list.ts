@@ -8,7 +8,7 @@ import { sharedReason } from '../installed/installation-folder.ts';
 import { isCapturedInAdvance } from '../pack/capture-obstacle.ts';
 import { pathBelow } from '../pack/find-inputs.ts';
 import { type CaptureList, listsProject } from './capture-list.ts';
-import { type FirstUpload, hasGridFiles, isRepeatable, trialObstacle } from './first-upload.ts';
+import { type FirstUpload, isRepeatable, trialObstacle } from './first-upload.ts';
 
 /** What many programs look at without needing it. A job that no trial can repair would fail for these paths, so it has them from the start. */
 
@@ -44,7 +44,7 @@ export function presetOf(first: FirstUpload): Preset | undefined {
   if (isCapturedInAdvance(job) || (isRepeatable(first) && trialObstacle(first) === undefined)) return undefined;
   const folders = searchedFolders(first, LISTED_PATHS);
   const maySearch = !isRepeatable(first) || listsProject(first.workdir, job.run);
-  const downloads = !maySearch || spec.cache === true || job.workdir === false || hasGridFiles(spec) ? [] : smallDownloads(first);
+  const downloads = !maySearch || spec.cache === true || job.workdir === false ? [] : smallDownloads(first);
   const used = [...searchedFolders(first, TESTED_PATHS), ...folders, ...downloads];
   return used.length === 0 ? undefined : { used, listed: folders.flatMap((folder) => disk.find(folder)?.real ?? []) };
 }

@@ -92,7 +92,7 @@ export function selectStandIns(
     const isGiven = (location: string): boolean => sent.has(location) || (others.has(location) && !shardFolders.has(location));
     for (const { entry, location } of isCapturedInAdvance(job) || pathBelow(workdir, folder) === null ? [] : entries) {
       if (!entry.isDirectory()) continue;
-      if (!isKeyed && (downloads.has(folder) || packing.written.has(location))) downloads.add(location);
+      if (spec.cache !== true && (downloads.has(folder) || packing.written.has(location))) downloads.add(location);
       if (isGiven(location) || shardFolders.has(location) || downloads.has(location)) folders.add(location);
     }
     const hasPython = entries.some(({ entry }) => entry.name.endsWith('.py')) || (folder === workdir && /python/.test(String(job.run)));

@@ -39,7 +39,7 @@ export function startCapture(packing: Packing, job: FileWork): Capturing {
   return {
     work: { ...job, inputs, ...(outputs && { outputs }), ...(sharedReason(workdir) !== undefined && { workdir: false }) },
     async complete(spec, shardFiles) {
-      const first = firstUploadOf({ packing, job, spec, workdir, home: view.home, view, shardFiles });
+      const first = await firstUploadOf({ packing, job, spec, workdir, home: view.home, view, shardFiles });
       const capturing = new JobCapture(first, packing.options.again?.listName ?? listName);
       const changes = packing.options.again === undefined ? await capturing.inAdvance() : {};
       const origin = { ...capturing.origin, withheldVariables: [...withheld], recipe: recipeOf(first, settings) };

@@ -193,7 +193,7 @@ function isRewritten({ before, after }: Change): boolean {
 /** An unedited download is not uploaded, and a new file may take its place. */
 async function replacingDownloads(changes: readonly Change[], folder: string): Promise<Change[]> {
   const parents = [...new Set(changes.flatMap(({ path }) => parentsOf(path)))].map((name) => join(folder, name));
-  const downloads = new Set((await Promise.all(parents.filter(isResultsFolder).map(downloadedIn))).flat());
+  const downloads = new Set((await Promise.all(parents.filter(isResultsFolder).map((parent) => downloadedIn(parent)))).flat());
   const isDownload = (name: string): boolean => parentsOf(`${name}/`).some((each) => downloads.has(join(folder, each)));
   const replaced = new Set(changes.flatMap(({ path }) => (isDownload(path) ? path : [])));
   const local = await new ProjectFiles(folder).read(replaced);
