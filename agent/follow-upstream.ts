@@ -2,12 +2,13 @@ import { randomBytes } from 'node:crypto';
 import { setMaxListeners } from 'node:events';
 
 import { createHttpClient, type HttpClient, ServedError } from '#agent/inference/http-engine/http-client.ts';
-import { describeCards, type ListedModel, modelCards } from '#agent/inference/upstream/upstream-models.ts';
+import { describeCards, type ListedModel, modelCards, processMarker } from '#agent/inference/upstream/upstream-models.ts';
 import { rootOf } from '#agent/inference/upstream/upstream-traits.ts';
 import { upstream } from '#agent/inference/upstream/upstream.ts';
 import type { OfferedUpstream } from '#agent/models/offered-model.ts';
 import { termsOf, type UpstreamOffers } from '#agent/models/upstream-offers.ts';
 import { isRetryable } from '#contract/inference/generation-end.ts';
+import { UPSTREAM_POLL_MS } from '#contract/inference/models.ts';
 import { Label } from '#contract/primitives.ts';
 import type { Cancellable, Host } from '#runtime/actor/host.ts';
 import { GridError, messageOf } from '#runtime/errors.ts';
@@ -15,7 +16,6 @@ import { sha256Hex } from '#runtime/identity/digest.ts';
 
 import type { AgentOptions } from './agent-options.ts';
 
-const POLL_MS = 5_000;
 /** A query may load a model, so one that keeps failing is not repeated for ever. */
 const MAX_QUERIES = 4;
 /** A server has stopped if its connection fails in this many polls in a row. */
@@ -42,6 +42,7 @@ export async function followUpstream(
   const firstWeights = new Map<string, string>();
   /** The JSON of each card of the last list, by id. Null for a model that a router has not loaded. */
   let lastCards = new Map<string, string | null>();
+  let marker: string | undefined;
   let queries = 0;
   let timer: Cancellable | undefined;
   let isCancelled = false;
@@ -81,9 +82,17 @@ export async function followUpstream(
     return JSON.stringify(models[0]?.kind === 'ollama' ? cards : cards.map(({ created: _created, ...card }) => card));
   }
 
+  /** llama-server can restart between two polls. */
+  async function checkProcess(cards: Awaited<ReturnType<typeof modelCards>>): Promise<void> {
+    const now = (await processMarker(createHttpClient(rootOf(url), key), cards)) ?? marker;
+    if (marker !== undefined && now !== marker) registerAgain(() => true);
+    marker = now;
+  }
+
   async function read(): Promise<void> {
     const cards = await modelCards(createHttpClient(url, key));
     unreached = 0;
+    await checkProcess(cards);
     if (versionOf(cards) === listed) return;
     const earlier = lastCards;
     lastCards = new Map(cards.map((card) => [card.id, card.status && !card.meta ? null : versionOf([card])]));
@@ -128,7 +137,7 @@ export async function followUpstream(
   }
 
   function readLater(): void {
-    if (!isCancelled) timer = host.scheduler.after(POLL_MS, () => void read().catch(failed).then(readLater));
+    if (!isCancelled) timer = host.scheduler.after(UPSTREAM_POLL_MS, () => void read().catch(failed).then(readLater));
   }
 
   await read().catch((cause: unknown) => {

@@ -10,6 +10,7 @@ import { hasPassed, type ModelTrial } from '#contract/inference/model-trial.ts';
 import { UPSTREAM_SIZE, UPSTREAM_CONTEXT } from '#contract/inference/models.ts';
 import { areNamesakes, isReservedName } from '#contract/inference/name-rules.ts';
 import { abilitiesFrom, type ServerAbility } from '#contract/inference/server-abilities.ts';
+import { hasAccess } from '#contract/jobs/job-access.ts';
 import type { ActorDefinition, Context } from '#runtime/actor/actor.ts';
 import { sha256 as sha256Of } from '#runtime/identity/digest.ts';
 import type { ModelRow } from '#store/rows.ts';
@@ -384,9 +385,11 @@ export class ModelCatalog {
     };
   }
 
-  #registrationsOf(model: ModelRow): string[] {
+  /** Undefined if the model's hash identifies its weights. */
+  #registrationsOf({ model, server }: Entry): string[] | undefined {
+    if (model.size !== UPSTREAM_SIZE || (server !== undefined && !hasAccess(server.spec))) return undefined;
     const offered = this.#permittedOffers(model.name).filter((one) => isServedBy(one, model));
-    return [...new Set(offered.flatMap(({ registration }) => registration ?? []))];
+    return [...new Set(offered.flatMap(({ registration, replica }) => registration ?? replica?.job ?? []))];
   }
 
   /** A device that may not run the model must not make its name ambiguous. */
@@ -416,7 +419,7 @@ export class ModelCatalog {
       images: imageInputOf({ stored: row, serving: this.#serving, offering }),
       hasReadImages: hasPassed(trial ?? row?.trial, 'images'),
       ...this.#serverTraits(model),
-      registrations: model.size === UPSTREAM_SIZE && server === undefined ? this.#registrationsOf(model) : undefined,
+      registrations: this.#registrationsOf(entry),
       fixedName: this.#fixedNameOf(entry),
     };
     // Until a server has run, it gets images but is not listed as reading them.

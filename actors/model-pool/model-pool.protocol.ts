@@ -367,7 +367,7 @@ export interface FoundModel extends ServerAbilities<boolean> {
   /** The context of a chat, if that in `model` is the lower limit of a server's embeddings. */
   readonly chatContextSize?: number | undefined;
   readonly variants?: ServerVariants | undefined;
-  /** The `registration` of each upstream that offers the model now. Undefined if the grid has its file, or starts its server. */
+  /** The `registration` or job of each server that offers the model now. Undefined if the grid provides its weights. */
   readonly registrations?: readonly string[] | undefined;
   /** Changes with the files that upstreams report for the model. */
   readonly weights?: string | undefined;

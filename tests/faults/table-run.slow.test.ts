@@ -153,7 +153,8 @@ it('answers of an upstream that reveals nothing are reused only under the same r
   upstream.release();
   expect(await first).toMatchObject({ reused: 0, sent: 3, failed: 0 });
   expect(await run()).toMatchObject({ reused: 2, sent: 0 });
-  await reload('third');
+  // The agent has not yet noticed this one.
+  Object.assign(upstream.card, { root: 'third' });
   expect(await run()).toMatchObject({ reused: 0, sent: 2, failed: 0 });
 });
 
@@ -203,7 +204,10 @@ it('a folder gives the same rows in each run, and --no-wait leaves none of them 
     stderr: expect.stringContaining('.draft.txt: the file is hidden'),
   });
   const second = await run('--table', 'docs/second.csv', '--exclude', '.draft.txt');
-  expect(second).toMatchObject({ code: 0, stderr: '2 of 2 rows answered in docs/second.csv (2 answers reused)\n' });
+  expect(second).toMatchObject({
+    code: 0,
+    stderr: 'checking whether the model’s server has changed\n2 of 2 rows answered in docs/second.csv (2 answers reused)\n',
+  });
   expect(await readFile(path.join(folder, 'docs/second.csv'), 'utf8')).toBe('file,answer,error\r\ndocs/a.txt,A,\r\ndocs/more/b.txt,B,\r\n');
 });
 

@@ -2,7 +2,8 @@ import type { ModelKind } from '#contract/inference/model-kind.ts';
 import { GridError } from '#runtime/errors.ts';
 import type { Batch } from '#sdk/client/api/models.ts';
 import type { TableFormat } from '#sdk/client/batches/output-table.ts';
-import { planTable, type StoredAnswers, type TableFlags, type TableHost } from '#sdk/client/batches/table-run.ts';
+import { planTable, type TableFlags } from '#sdk/client/batches/plan-table.ts';
+import type { StoredAnswers, TableHost } from '#sdk/client/batches/table-run.ts';
 import { Packing } from '#sdk/client/pack/packing.ts';
 
 import { writeFiles } from './file-sets.ts';
@@ -19,10 +20,11 @@ export function fakeGrid(reply: (body: Body) => object = (body) => said(promptOf
   const files: string[] = [];
   const batches: Batch[] = [];
   const grid = { fingerprint: 'one', context: 256, losesResponse: false, reply, files, batches, sent: [] as Body[] };
+  const served = { registrations: undefined as string[] | undefined };
   const store = (lines: object[]): string | null =>
     lines.length === 0 ? null : String(files.push(lines.map((line) => JSON.stringify(line)).join('\n')) - 1);
   const api: TableHost['api'] = {
-    callableModel: async (id) => ({ id, kind, fingerprint: grid.fingerprint, context_length: grid.context }),
+    callableModel: async (id) => ({ id, kind, fingerprint: grid.fingerprint, context_length: grid.context, ...served }),
     addFile: async (form) => ({ id: String(files.push(await (form.get('file') as Blob).text()) - 1) }),
     openFile: async (id) => new Response(files[Number(id)]),
     batches: async () => ({ data: batches.toReversed() }),
@@ -39,7 +41,8 @@ export function fakeGrid(reply: (body: Body) => object = (body) => said(promptOf
       const responses = lines.map((line) => {
         const { custom_id, body } = JSON.parse(line) as { custom_id: string; body: Body };
         grid.sent.push(body);
-        return { custom_id, response: { body: grid.reply(body), model_fingerprint: grid.fingerprint }, error: null };
+        const response = { body: grid.reply(body), model_fingerprint: grid.fingerprint, model_registrations: served.registrations };
+        return { custom_id, response, error: null };
       });
       const only = (failed: boolean) => store(responses.filter(({ response }) => 'error' in response.body === failed).reverse());
       return (batches[Number(id)] = { ...batch, status: 'completed', output_file_id: only(false), error_file_id: only(true) });
@@ -66,5 +69,5 @@ export function fakeGrid(reply: (body: Body) => object = (body) => said(promptOf
     const bytes = Buffer.concat([...planned.bytes(format)]);
     return { bytes, text: bytes.toString(), failures: planned.failures(), notes: planned.failureNotes(), stored: planned.stored };
   }
-  return Object.assign(grid, { api, plan, run });
+  return Object.assign(grid, { api, served, plan, run });
 }

@@ -57,6 +57,7 @@ const Props = z.object({
   bos_token: z.string().catch(''),
   eos_token: z.string().catch(''),
   modalities: z.object({ vision: z.boolean() }).optional(),
+  media_marker: z.string().optional().catch(undefined),
 });
 
 export interface ListedModel extends UpstreamTraits {
@@ -73,6 +74,12 @@ function chatOf(props: z.infer<typeof Props> | null): ModelChat | null {
 /** The template of a model behind llama-server's router, which loads the model for that. @throws ServedError */
 export async function routedTemplate(root: HttpClient, model: string, signal: AbortSignal): Promise<UpstreamTraits['template']> {
   return chatOf(await root.get(`/props?model=${encodeURIComponent(model)}`, Props, signal))?.traits;
+}
+
+/** A text that llama-server chooses at random when it starts. Undefined for other servers, and for its router. */
+export async function processMarker(root: HttpClient, [card]: readonly Card[]): Promise<string | undefined> {
+  if (card?.owned_by !== 'llamacpp' || card.status !== undefined) return undefined;
+  return (await root.get('/props', Props, AbortSignal.timeout(QUERY_TIMEOUT_MS)).catch(() => null))?.media_marker;
 }
 
 async function llamaServerModels(root: HttpClient, cards: readonly Card[]): Promise<ListedModel[]> {

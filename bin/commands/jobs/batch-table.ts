@@ -8,16 +8,10 @@ import { EXIT, note, printJson, printResult } from '#bin/terminal/print.ts';
 import { listenerOf, withProgress } from '#bin/terminal/progress.ts';
 import { escapeGlob } from '#runtime/files/glob.ts';
 import type { TableFormat } from '#sdk/client/batches/output-table.ts';
+import { planTable, type TableFlags } from '#sdk/client/batches/plan-table.ts';
 import { CUT, DEFAULT_MAX_TOKENS } from '#sdk/client/batches/questions.ts';
 import { ANSWERS_SUFFIX } from '#sdk/client/batches/side-files.ts';
-import {
-  type Answer,
-  planTable,
-  type StoredAnswers,
-  type TableFlags,
-  type TableHost,
-  type TableRun,
-} from '#sdk/client/batches/table-run.ts';
+import type { Answer, StoredAnswers, TableHost, TableRun } from '#sdk/client/batches/table-run.ts';
 import { follow } from '#sdk/client/follow.ts';
 import { counted } from '#sdk/client/pack/amounts.ts';
 import { Packing } from '#sdk/client/pack/packing.ts';
@@ -119,7 +113,7 @@ export async function runOnTable(options: TableOptions): Promise<void> {
         follow: (poll, isOver) => follow(poll, isOver, listener, { signal }),
         onProgress: (text) => progress.update(text),
       };
-      const planned = await planTable(host, packing, options);
+      const planned = await planTable(host, packing, options, stored.answers.size > 0);
       for (const warning of packing.warnings) note(`warning: ${warning}`);
       readers = readersOf(packing.locations, table);
       // A folder that cannot be written must fail before the work.

@@ -14,7 +14,7 @@ export interface ModelObject {
   readonly owned_by: string;
   /** Changes with the model's file, and with the settings that influence its answers. */
   readonly fingerprint: string;
-  /** Only for the model of an upstream. Its weights are known to be the same as long as one of these ids stays. */
+  /** Only for a model whose weights the grid does not provide. Its weights are known to be the same as long as one of these ids stays. */
   readonly registrations?: readonly string[];
   /** The tokens of prompt and completion together. Null if the model's server has not reported them. */
   readonly context_length: number | null;

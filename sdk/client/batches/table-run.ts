@@ -5,23 +5,11 @@ import { sha256Of } from '#runtime/files/file-platform.ts';
 
 import { type Batch, BATCH_ENDPOINTS, type CallableModel } from '../api/models.ts';
 import type { GridApi } from '../grid-api.ts';
-import { counted, listed, sizeText } from '../pack/amounts.ts';
-import type { Packing } from '../pack/packing.ts';
-import { readWhole } from '../pack/read-lines.ts';
-import { badFlag } from '../run-flags/units.ts';
-import { type InputTable, readInputTable, sourceOf, type TableSource } from './input-table.ts';
+import { counted, sizeText } from '../pack/amounts.ts';
+import type { InputTable } from './input-table.ts';
 import { freeNames, tableBytes, type TableFormat } from './output-table.ts';
 import { hasEnded, problemLines, progressMeter } from './progress.ts';
-import {
-  answerOf,
-  DEFAULT_COLUMN,
-  placeholdersOf,
-  type Question,
-  type QuestionFlags,
-  type Questions,
-  questionsOf,
-  rowFiller,
-} from './questions.ts';
+import { answerOf, DEFAULT_COLUMN, type Question, type Questions, type rowFiller } from './questions.ts';
 import { type Failure, failureLines, failureOf, linesOfFile, type ResponseLine } from './responses.ts';
 
 /**
@@ -29,18 +17,8 @@ import { type Failure, failureLines, failureOf, linesOfFile, type ResponseLine }
  *
  * A request's `custom_id` is a hash of the model's fingerprint and the request, so equal rows are sent once, and an answer is valid wherever
  * it is found: in what the caller has stored, or in an earlier batch. Those batches are recognized by a digest in their metadata.
- * An upstream may get other weights unnoticed, so its answers are valid only while one of the registrations of their time lasts.
+ * A server may get other weights under the same name, so its answers are valid only while one of the registrations of their time lasts.
  */
-
-export interface TableFlags extends TableSource, Omit<QuestionFlags, 'prompt'> {
-  readonly model: string;
-  readonly prompt?: string | undefined;
-  /** The path of a JSON Schema. */
-  readonly schema?: string | undefined;
-  readonly limit?: number | undefined;
-  /** Answers are reused only between runs with the same one. */
-  readonly revision?: string | undefined;
-}
 
 export interface Answer {
   readonly text: string;
@@ -73,35 +51,12 @@ type Problem = Omit<Failure, 'where'>;
 
 const RESTARTED: Problem = { reason: 'the model’s server was restarted or reloaded during the run, and may have other weights' };
 
-const digestOf = (...parts: unknown[]): string => sha256Of(Buffer.from(JSON.stringify(parts))).slice(0, 32);
+export const digestOf = (...parts: unknown[]): string => sha256Of(Buffer.from(JSON.stringify(parts))).slice(0, 32);
 
-/** Reads and checks everything, and uploads nothing. Warnings go to `packing`. @throws GridError */
-export async function planTable(host: TableHost, packing: Packing, given: TableFlags): Promise<TableRun> {
-  const { csv, jsonl, each, schema, limit } = given;
-  if ([csv, jsonl, each].filter((source) => source !== undefined).length !== 1)
-    throw badFlag('--model', 'a model needs exactly one source of rows', 'give --csv FILE, --jsonl FILE or --each PATTERN');
-  const flags = { ...given, prompt: given.prompt ?? (each === undefined ? '' : '{text}') };
-  const model = await host.api.callableModel(given.model);
-  const schemaText = schema && (await readWhole(await sourceOf(packing, schema, '--schema'))).lines.join('');
-  const questions = questionsOf(model, flags, schemaText);
-  const table = await readInputTable(packing, given, placeholdersOf(flags));
-  const places = table.rows.map(({ where }) => where);
-  const name = csv ?? jsonl ?? listed(places, 1);
-  const metadata = {
-    table: digestOf(model.fingerprint, flags.prompt, csv ?? jsonl ?? each?.[0]),
-    model: model.id,
-    name: name.slice(0, 200),
-  };
-  const fillerOf = rowFiller(table, flags, questions);
-  return new TableRun(host, {
-    model,
-    questions,
-    table: { ...table, rows: table.rows.slice(0, limit) },
-    fillerOf,
-    metadata,
-    // The context decides where a text is truncated.
-    revision: `${given.revision ?? ''}${given.truncate === true ? `\n${model.context_length}` : ''}`,
-  });
+/** The latest batches of a table, by the digest in their metadata. */
+export async function batchesOf({ api }: TableHost, table: string): Promise<Batch[]> {
+  const { data } = await api.batches(SEARCHED_BATCHES);
+  return data.filter(({ metadata }) => metadata?.['table'] === table);
 }
 
 interface Plan {
@@ -159,7 +114,7 @@ export class TableRun {
     const { api, follow } = this.#host;
     const isAllKept = this.#answers.size === stored.answers.size;
     const running: Batch[] = [];
-    for (const found of await this.#retry(() => this.#listBatches())) {
+    for (const found of await this.#retry(() => batchesOf(this.#host, this.#plan.metadata.table))) {
       const batch = found.status === 'cancelling' ? await follow(() => api.batch(found.id), hasEnded) : found;
       if (!hasEnded(batch)) running.push(batch);
       else if (isAllKept && stored.batches.includes(batch.id)) this.#collected.add(batch.id);
@@ -197,8 +152,13 @@ export class TableRun {
     await this.#wait();
   }
 
-  #isCurrent({ registrations }: Answer): boolean {
-    return this.#registrations?.some((id) => registrations?.includes(id)) ?? true;
+  #isCurrent({ registrations = [] }: Answer): boolean {
+    const now = this.#registrations;
+    // A server that the grid has started for this run may already have stopped.
+    if (now === undefined || (now.length === 0 && this.batches.length > 0)) return true;
+    const lasting = now.filter((id) => registrations.includes(id)).length;
+    // The answer may be from a server that another has replaced. A run continues with its own answers, but a later one does not.
+    return lasting > 0 && (this.batches.length > 0 || lasting === Math.min(now.length, registrations.length));
   }
 
   async #wait(): Promise<void> {
@@ -312,11 +272,6 @@ export class TableRun {
     return this.#host.follow(request, () => true);
   }
 
-  async #listBatches(): Promise<Batch[]> {
-    const { data } = await this.#host.api.batches(SEARCHED_BATCHES);
-    return data.filter(({ metadata }) => metadata?.['table'] === this.#plan.metadata.table);
-  }
-
   async #collect(batch: Batch): Promise<void> {
     const { fingerprint } = this.#plan.model;
     let hasOthers = false;
@@ -397,7 +352,8 @@ export class TableRun {
     let tries = 0;
     return this.#retry(async () => {
       // A coordinator may have created the batch before it failed.
-      const created = tries++ === 0 ? undefined : (await this.#listBatches()).find((batch) => batch.input_file_id === id);
+      const created =
+        tries++ === 0 ? undefined : (await batchesOf(this.#host, this.#plan.metadata.table)).find((batch) => batch.input_file_id === id);
       return created ?? api.createBatch(order);
     });
   }

@@ -3,7 +3,8 @@ import '../app/no-eval.ts';
 import { expose } from 'comlink';
 
 import { GridError } from '#runtime/errors.ts';
-import { planTable, type TableFlags, type TableHost } from '#sdk/client/batches/table-run.ts';
+import { planTable, type TableFlags } from '#sdk/client/batches/plan-table.ts';
+import type { TableHost } from '#sdk/client/batches/table-run.ts';
 import { Packing } from '#sdk/client/pack/packing.ts';
 
 import { createGridHttp } from '../live/grid-http.ts';

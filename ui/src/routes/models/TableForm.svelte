@@ -6,7 +6,7 @@
   import { ifPossible } from '#runtime/errors.ts';
   import type { TableSource } from '#sdk/client/batches/input-table.ts';
   import { ANSWERS_SUFFIX, HIDDEN_DOCUMENT, SIDE_FILE } from '#sdk/client/batches/side-files.ts';
-  import type { TableFlags } from '#sdk/client/batches/table-run.ts';
+  import type { TableFlags } from '#sdk/client/batches/plan-table.ts';
 
   import { useSession } from '../../app/context.ts';
   import { keepDraft } from '../../app/keep-draft.ts';

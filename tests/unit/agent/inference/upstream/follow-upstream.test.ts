@@ -116,6 +116,24 @@ it('notices that Ollama has another model under the same name', async () => {
   expect(offers.reports).toMatchObject([{ weights: 'digest 2', registration: 'digest 2' }]);
 });
 
+it('starts a new registration after llama-server has restarted between two polls', async () => {
+  const replies = { '/v1/models': json({ data: [{ id: 'a', owned_by: 'llamacpp' }] }), '/props': json({ media_marker: 'one' }) };
+  const { url } = await scriptedHttp(replies);
+  const timers: (() => void)[] = [];
+  const host = { scheduler: { after: (_ms: number, run: () => void) => timers.push(run) } } as unknown as Host;
+  const offers = new UpstreamOffers();
+  await followUpstream(`${url}/v1`, { log: logRecord() }, host, offers);
+  const changes = [];
+  for (const marker of ['one', 'two', 'two']) {
+    const before = offers.reports?.[0]?.registration;
+    replies['/props'] = json({ media_marker: marker });
+    timers.pop()?.();
+    await vi.waitUntil(() => timers.length > 0, 30_000);
+    changes.push(offers.reports?.[0]?.registration !== before);
+  }
+  expect(changes).toEqual([false, true, false]);
+});
+
 it('starts a new registration whenever the server may have loaded other weights', async () => {
   const listing = (card: object): Reply => json({ data: [{ id: 'a', owned_by: 'llamacpp', status: {}, ...card }] });
   const [unloaded, loaded] = [listing({}), listing({ meta: { n_ctx: 64, n_params: 1, size: 1 } })];

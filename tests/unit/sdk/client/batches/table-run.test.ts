@@ -7,7 +7,7 @@ import { asRelevances } from '#contract/inference/relevance.ts';
 import { GridError } from '#runtime/errors.ts';
 import type { Batch } from '#sdk/client/api/models.ts';
 import { progressMeter } from '#sdk/client/batches/progress.ts';
-import type { TableFlags } from '#sdk/client/batches/table-run.ts';
+import type { TableFlags } from '#sdk/client/batches/plan-table.ts';
 import { fakeGrid, promptOf, said } from '#tests/support/fake-batch-grid.ts';
 import { writeFiles } from '#tests/support/file-sets.ts';
 import { temporaryFolder } from '#tests/support/temporary-folder.ts';
@@ -456,4 +456,19 @@ it('estimates the time left without the loading of the model', () => {
     '10 of 100 requests answered',
     '20 of 100 requests answered, about 1m 20s left',
   ]);
+});
+
+it.for([
+  ['stay', ['a', 'b'], 1],
+  ['lose one', ['a'], 1],
+  ['gain one', ['a', 'b', 'c'], 1],
+  ['have one replaced', ['a', 'c'], 2],
+  ['have all stopped', [], 2],
+] as const)('reuses an answer only if its weights are still served, when the servers %s', async ([, later, sent]) => {
+  const grid = fakeGrid();
+  grid.served.registrations = ['a', 'b'];
+  const { stored } = await grid.run({ 't.csv': 'text\nx\n' });
+  grid.served.registrations = [...later];
+  expect(await grid.run({ 't.csv': 'text\nx\n' }, {}, 'csv', stored)).toMatchObject({ failures: [] });
+  expect(grid.sent).toHaveLength(sent);
 });
