@@ -2,6 +2,7 @@ import { isDeepStrictEqual } from 'node:util';
 
 import type { Services } from '#actors/services.ts';
 import { ownerOf } from '#contract/api/person.ts';
+import { localViewIn } from '#contract/environments/capture.ts';
 import { inputOf, type JobSpec, mapShardCount } from '#contract/jobs/job-spec.ts';
 import { isPlainCount, needsDistinctOwners, quorumOf } from '#contract/jobs/spec/trust.ts';
 import { MAX_CACHED_SHARDS } from '#contract/jobs/process-fields.ts';
@@ -89,6 +90,8 @@ export async function unusableBecause(earlierJob: JobRow, job: JobRow, source: O
   const earlier = earlierJob.spec;
   if (!isDeepStrictEqual(earlier.secretVersions, spec.secretVersions)) return 'it ran with other secrets, or before they were set again';
   if (earlier.watch === false && spec.watch !== false) return 'it was not watched, so it may have missed files';
+  if (localViewIn(spec.env)?.times !== undefined && earlier.received?.times?.own.sha256 !== spec.received?.times?.own.sha256)
+    return 'it received files with other modification times, which the command reads';
   const isVerified =
     isPlainCount(earlier) && isPlainCount(spec) ? quorumOf(earlier) >= quorumOf(spec) : isDeepStrictEqual(earlier.trust, spec.trust);
   if (!isVerified || (needsDistinctOwners(spec) && !needsDistinctOwners(earlier))) return 'it has a lower quorum or other trust settings';

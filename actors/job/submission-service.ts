@@ -158,12 +158,6 @@ export async function admitSpec(
   return checked;
 }
 
-/** With `cache`, received files have no times, and so no file has. Call it before the spec is stored, because votes sign the times. */
-function withUsableFileTimes(spec: JobSpec): JobSpec {
-  const { fileTimes: _fileTimes, ...without } = spec;
-  return spec.cache === true && spec.from !== undefined ? without : spec;
-}
-
 /** Records how a job's programs run, because a stored job may have run in another way. */
 function withProcessRules({ exactCores: _earlier, ...spec }: JobSpec): JobSpec {
   return { ...spec, regularInputs: true, ...(isVerified(spec) && { exactCores: true }) };
@@ -200,9 +194,8 @@ export function createSubmissionService(
     const admitted = await admitSpec(services, sent, { ...claimingOf(by, tenant), owner }, clock.wall(), needed);
     const checked = await withWorkspace(services, admitted, { id, owner: { tenant, name: by.name }, retried }, clock.wall());
     const notify = submission.targets ?? (await storeTargets(services, tenant, submission.notify, clock.wall()));
-    // A retry has already decided on file times, before it inherited results.
-    const timed = inherited === undefined ? withUsableFileTimes(checked) : checked;
-    const spec = timed.kind === 'process' ? await withSecretVersions(services, withProcessRules(timed), { tenant, name: owner }) : timed;
+    const spec =
+      checked.kind === 'process' ? await withSecretVersions(services, withProcessRules(checked), { tenant, name: owner }) : checked;
     const epoch = services.epochs.get(partitionOf(id));
     if (epoch === undefined) throw new GridError('UNREACHABLE', 'no coordinator owns the work yet', { fix: 'try again in a few seconds' });
     const submittedKey = spec.network?.grid === true ? (owner === by.name ? by.keyId : retried?.submittedKey) : undefined;
@@ -247,12 +240,11 @@ export function createSubmissionService(
     const earlier = { ...(await specForRerun(store, row)), tenant };
     const wanted = withChanges(repair ? { ...withSettings(earlier, repair), repairOf: row.id } : earlier, changes);
     if (repair) await checkRepair(store, row.spec, wanted, tenant);
-    const usable = withUsableFileTimes(wanted);
     // `withInheritance` reads the new table, and `withJoinedTimes` the new file times. The tenant must own both.
-    const hasOtherTimes = usable.fileTimes?.sha256 !== row.spec.fileTimes?.sha256;
+    const hasOtherTimes = wanted.fileTimes?.sha256 !== row.spec.fileTimes?.sha256;
     if (changes.table !== undefined || hasOtherTimes)
-      await requireObjects(services, claimingOf(by, tenant), objectsOfSpec(usable), clock.wall());
-    const changed = hasOtherTimes ? await withJoinedTimes(services, tenant, usable, clock.wall()) : usable;
+      await requireObjects(services, claimingOf(by, tenant), objectsOfSpec(wanted), clock.wall());
+    const changed = hasOtherTimes ? await withJoinedTimes(services, tenant, wanted, clock.wall()) : wanted;
     const objection = failedOnly && (row.isUnreliable === true ? UNRELIABLE : await modelReplacement(services, row));
     const { spec, inherited } =
       failedOnly && !objection && policyOf(changed).retry !== 'continue'

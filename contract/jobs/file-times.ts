@@ -15,17 +15,7 @@ export const FileTimes = z.array(z.tuple([z.string(), z.number().int().nonnegati
 
 export const FileTimesRef = ObjectRef.refine(({ size }) => size <= MAX_FILE_TIMES_BYTES, `expected at most ${MAX_FILE_TIMES_BYTES} bytes`);
 
-/** Whether the CLI and the SDK send times. A cached job receives files without times, and the votes of an open job do not sign them. */
-export function takesFileTimes({
-  cache,
-  from,
-  worker,
-  open,
-}: {
-  cache?: unknown;
-  from?: unknown;
-  worker?: unknown;
-  open?: unknown;
-}): boolean {
-  return (cache !== true || from === undefined) && worker === undefined && open === undefined;
+/** Whether the CLI and the SDK send times. The votes of an open job do not sign them. */
+export function takesFileTimes({ worker, open }: { worker?: unknown; open?: unknown }): boolean {
+  return worker === undefined && open === undefined;
 }

@@ -16,13 +16,9 @@ const BUILD_FILE = /(^|\/)([Mm]akefile|GNUmakefile|build\.ninja|Snakefile|Rakefi
 const BUILD_TOOL = /(?:^|[\s;&|(/])(g?make|ninja|snakemake|rake|cmake --build)(?=$|[\s;&|)])/;
 const REBUILDS = /\s(-s?Bs?|--always-make|--forceall|--build-all|clean|--clean-first)\b/;
 
-function causeOf({ cache, fileTimes, received }: Pick<JobSpec, 'cache' | 'fileTimes' | 'received'>): string {
+function causeOf({ fileTimes, received }: Pick<JobSpec, 'fileTimes' | 'received'>): string {
   if ((fileTimes ?? received?.times) !== undefined) return 'The outputs of one shard of an earlier job all have the same modification time';
-  const why =
-    cache === true
-      ? 'as with --cache in a job that uses earlier results'
-      : 'the job was submitted without file times, or has too many files';
-  return `All files have the same modification time (${why})`;
+  return 'All files have the same modification time (the job was submitted without file times, or has too many files)';
 }
 
 /**
@@ -33,16 +29,13 @@ export function equalTimesWarning(spec: JobSpec): string | null {
   const command = [spec.run ?? []].flat().join(' ');
   const tool = BUILD_TOOL.exec(command)?.[1];
   if (spec.fileTimes !== undefined || !hasFiles || tool === undefined || REBUILDS.test(command)) return null;
-  return `${causeOf({ cache: spec.cache })}, so ${tool} takes any uploaded target for up to date. If there is one, remove it or force the rebuild (make -B)`;
+  return `${causeOf({})}, so ${tool} takes any uploaded target for up to date. If there is one, remove it or force the rebuild (make -B)`;
 }
 
-/**
- * A warning for files from buckets and earlier jobs that lack their real times. A pipeline step with `cache` gets no warning, because that
- * is expected.
- */
-export function fixedTimesWarning({ received, cache, worker, open }: JobSpec): string | null {
-  if (received === undefined || received.times !== undefined || (cache === true && received.imported === undefined)) return null;
-  const why = cache === true ? 'it uses `cache`' : (worker ?? open) ? 'it uses workers or is open' : 'it repeats a job that had none';
+/** A warning for files from buckets and earlier jobs that lack their real times. */
+export function fixedTimesWarning({ received, worker, open }: JobSpec): string | null {
+  if (received === undefined || received.times !== undefined) return null;
+  const why = (worker ?? open) ? 'it uses workers or is open' : 'it repeats a job that had none';
   return `the files that this job receives have a fixed modification time, because ${why}: select them by name, not by time`;
 }
 
@@ -54,7 +47,7 @@ type Check = (delivered: readonly GivenFile[]) => string | null;
  * @returns for a shard's output patterns and its own files with equal times: a check, or null if no output can be stale
  */
 export function staleOutputCheck(
-  spec: Pick<JobSpec, 'cache' | 'fileTimes' | 'received'>,
+  spec: Pick<JobSpec, 'fileTimes' | 'received'>,
   shared: readonly GivenFile[],
 ): (patterns: readonly string[], own: readonly GivenFile[]) => Check | null {
   const hashes = new Map(shared.map(({ path, sha256 }) => [path, sha256]));

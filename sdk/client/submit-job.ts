@@ -111,9 +111,7 @@ async function submitOne(
   const summary = await client.submit(submission).catch((error: unknown) => Promise.reject(namingStep(error, step)));
   // The coordinator warns about build tools.
   if (timeReader !== undefined && !takesFileTimes(spec) && !startsBuildTool(spec))
-    onWarning?.(
-      `all files of this job have the same time, because it has workers, or both cache and from, so \`${timeReader}\` may act differently`,
-    );
+    onWarning?.(`all files of this job have the same time, because it has workers, so \`${timeReader}\` may act differently`);
   return summary;
 }
 

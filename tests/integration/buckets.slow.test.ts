@@ -297,7 +297,8 @@ it('gives objects, outputs of earlier jobs and uploaded files their own times, a
   expect(times[3]).toBeGreaterThanOrEqual(Math.floor(source.submittedAt / 1000));
   expect(times[3]).toBeLessThanOrEqual((source.finishedAt ?? 0) / 1000);
   expect((await corpgrid('verify', 'results', '--grid-key', grid.gridKey)).code).toBe(0);
-  expect((await corpgrid('run', ...flags, '--cache', '--', 'true')).stderr).toContain('have a fixed modification time');
+  const cached = await corpgrid('run', ...flags, '--cache', '--', 'stat', '-Lc', '%Y', 'times/own', 'main.sh');
+  expect(cached.stdout).toBe(`${Date.UTC(2024) / 1000}\n1000000000\n`);
 });
 
 it('refuses what cannot work before the job runs', async () => {

@@ -90,15 +90,29 @@ describe('a grid of current agents', () => {
     expect(await (await (await run(3000, 'stat -c %Y in.txt')).results())[0]?.text()).toBe('3000\n');
   });
 
-  it('takes the outputs of an earlier step as newer than the uploaded files', async () => {
+  it.for([[], ['--cache']])('takes the outputs of an earlier step as newer than the uploaded files: %j', async (flags) => {
     const jobs = {
       fetch: { run: 'echo fetched > data.txt', outputs: 'data.txt', workdir: false },
       build: { run: 'make', from: 'fetch', outputs: 'report.txt', workdir: '.' },
     };
     const { folder, corpgrid, read } = await staleFolder({ 'jobs.json': JSON.stringify({ version: 1, jobs }) });
     await utimes(path.join(folder, 'data.txt'), 1, 1);
-    await corpgrid('submit', 'jobs.json', '--out', 'results');
+    expect((await corpgrid('submit', 'jobs.json', '--out', 'results', ...flags)).stderr).not.toContain('warning');
     expect(await read()).toBe('fetched\n');
+  });
+
+  it('reuses the result of a command that reads times only for the same times of the earlier job’s outputs', async () => {
+    const { corpgrid } = await userFolder(grid, { own: 'own' });
+    const job = async (...args: string[]) => JSON.parse((await corpgrid('run', '--json', '--cache', ...args)).stdout) as JobSummary;
+    const source = () => job('--', 'sh', '-c', 'echo made > made');
+    const [first, second] = [await source(), await source()];
+    const reused = async (...command: string[]) => {
+      const counts = [];
+      for (const { id } of [first, first, second]) counts.push((await job('--from', id, '--', ...command)).reused ?? 0);
+      return counts;
+    };
+    expect(await reused('ls', '-t', 'own', 'made')).toEqual([0, 1, 0]);
+    expect(await reused('cat', 'own', 'made')).toEqual([0, 1, 1]);
   });
 
   it('retries with the present times, and proves the inherited results', async () => {

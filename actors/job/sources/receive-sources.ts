@@ -85,7 +85,7 @@ export async function receiveSources(
       ...(read && { imported: read.imported }),
     };
     const resolved = { ...spec, shards, received: { ...received, ...(hasLostFiles && { uploaded }) } };
-    if (!takesFileTimes(spec) || spec.cache === true) return { type: 'received', spec: resolved };
+    if (!takesFileTimes(spec)) return { type: 'received', spec: resolved };
     const times = await storeTimes(bytes, spec, [...shared, ...(read?.inputs ?? []), ...own]);
     return { type: 'received', spec: { ...resolved, received: { ...resolved.received, times } } };
   } catch (error) {

@@ -4,7 +4,7 @@ import { staleOutputCheck } from '#contract/jobs/stale-outputs.ts';
 
 it('takes an input that a wildcard matches for a stale target only beside a build file', () => {
   const checkWith = (path: string) =>
-    staleOutputCheck({ cache: true }, [
+    staleOutputCheck({}, [
       { path: 'notes.txt', sha256: 'a' },
       { path, sha256: 'b' },
     ])(['*.txt'], []);
