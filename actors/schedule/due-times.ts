@@ -60,12 +60,10 @@ export function firstDue(timing: Timing, now: number): number {
   }
 }
 
-/** Vixie cron requires both day fields to match if one of them starts with `*`. Croner does so only for a plain `*`. */
-export function cronWarnings(cron: string): string[] {
-  const [, , day = '*', , weekday = '*'] = cron.split(/\s+/);
+/** Vixie cron requires both day fields to match if one of them starts with `*`. For `*` with a step, Croner needs a `+` before the weekday. */
+export function withVixieDays(cron: string): string {
+  const [, , day = '*', , weekday = '*'] = cron.trim().split(/\s+/);
   const fields = [day, weekday];
-  if (fields.some((field) => /^([*?]$|\+)/.test(field)) || !fields.some((field) => field.startsWith('*'))) return [];
-  return [
-    `it runs when the day ${day} or the weekday ${weekday} matches, whereas Vixie cron requires both. For both, write the weekday as +${weekday}`,
-  ];
+  if (fields.some((field) => /^([*?]$|\+)/.test(field)) || !fields.some((field) => field.startsWith('*'))) return cron;
+  return cron.replace(/\S+\s*$/, '+$&');
 }

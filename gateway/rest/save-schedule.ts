@@ -1,6 +1,6 @@
 import { checkPools } from '#actors/job/job-pools.ts';
 import { admitSpec } from '#actors/job/submission-service.ts';
-import { firstDue } from '#actors/schedule/due-times.ts';
+import { firstDue, withVixieDays } from '#actors/schedule/due-times.ts';
 import { stepWarnings, usesDate } from '#actors/schedule/run-spec.ts';
 import type { Services } from '#actors/services.ts';
 import { storeTargets } from '#actors/services/notices/targets.ts';
@@ -24,7 +24,7 @@ export async function saveSchedule(services: Services, order: Order, by: Princip
   const missed = order.missed ?? (order.overlap !== 'skip' && jobs.some(({ spec }) => usesDate(spec)) ? 'all' : 'once');
   const overlap = order.overlap ?? (missed === 'all' ? 'wait' : 'skip');
   const { tenant, name } = order;
-  const { cron, timeZone, first } = checkTimes({ ...order, missed, overlap }, 'UTC', at);
+  const { cron, timeZone, first } = checkTimes({ ...order, missed, overlap }, { timeZone: 'UTC' }, at);
   const others = await store.listSchedules({ tenant });
   const old = others.find((row) => row.name === name);
   const steps = await checkSteps(services, order, by, at, (old && (await store.scheduleSteps(old))) ?? []);
@@ -57,7 +57,7 @@ export async function saveSchedule(services: Services, order: Order, by: Princip
 /** @throws GridError BAD_REQUEST, CONFLICT */
 export async function changeSchedule({ store }: Services, old: ScheduleRow, change: ScheduleChange, at: number): Promise<ScheduleRow> {
   const { missed = old.missed, overlap = old.overlap, keep = old.keep } = change;
-  const { cron, timeZone, first } = checkTimes({ ...change, cron: change.cron ?? old.cron, missed, overlap }, old.timeZone, at);
+  const { cron, timeZone, first } = checkTimes({ ...change, cron: change.cron ?? old.cron, missed, overlap }, old, at);
   const steps = await store.scheduleSteps(old);
   const row: ScheduleRow = {
     ...old,
@@ -80,10 +80,11 @@ function busy(name: string): GridError {
 }
 
 /** Separates the cron expression from its time zone, and finds the first due time after `at`. */
-function checkTimes(order: Pick<Order, 'cron' | 'timeZone' | 'missed' | 'overlap'>, defaultZone: string, at: number) {
-  const cron = order.cron.replace(CRON_ZONE, '');
+function checkTimes(order: Pick<Order, 'cron' | 'timeZone' | 'missed' | 'overlap'>, old: { cron?: string; timeZone: string }, at: number) {
+  // A stored expression keeps its days.
+  const cron = order.cron === old.cron ? old.cron : withVixieDays(order.cron.replace(CRON_ZONE, ''));
   const zone = CRON_ZONE.exec(order.cron)?.[1];
-  const timeZone = order.timeZone ?? zone ?? defaultZone;
+  const timeZone = order.timeZone ?? zone ?? old.timeZone;
   if (timeZone !== (zone ?? timeZone))
     throw new GridError('BAD_REQUEST', `the cron expression names another time zone, ${zone}`, { path: 'timeZone', fix: 'give only one' });
   const first = firstDue({ cron, timeZone }, at);

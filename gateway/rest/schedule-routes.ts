@@ -2,7 +2,6 @@ import { shareObjects } from '#actors/job/job-objects.ts';
 import { readJobFiles } from '#actors/job/views/job-files.ts';
 import { listedSummary } from '#actors/job/views/job-view.ts';
 import { advanceSchedule, controlSchedule } from '#actors/schedule/advance-schedule.ts';
-import { cronWarnings } from '#actors/schedule/due-times.ts';
 import { type ScheduleContext, latestRuns } from '#actors/schedule/schedule-runs.ts';
 import { requireOwner } from '#actors/services/ownership/require-owner.ts';
 import { isOver, type JobStatus, jobStatus } from '#contract/api/job-status.ts';
@@ -67,7 +66,7 @@ export function scheduleRoutes(serve: Serve, { jobs, services, host: { clock }, 
     } = row;
     const last = await store.listJobs({ tenant: row.tenant, ids: lastRun?.jobs ?? [], limit: 1_000 }, clock.wall());
     const state = isPaused === true && row.state === 'active' ? 'paused' : row.state;
-    const warnings = [...cronWarnings(row.cron), ...(row.warnings ?? [])];
+    const warnings = row.warnings ?? [];
     // Warnings and reasons quote commands, paths and URLs.
     const details = mayRead(by, row.key.name) ? { warnings, notify: shownTargets(targets) } : { warnings: [], notify: [], reason: null };
     return { ...shown, state, ...details, lastRun: lastRun && { ...lastRun, status: statusOfRun(last) } };

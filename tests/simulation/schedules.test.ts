@@ -90,6 +90,12 @@ describe('a schedule', () => {
     }),
   );
 
+  it('stores an expression that requires both day fields if Vixie cron does', () =>
+    play(async ({ create, change }) => {
+      expect((await create({ cron: '0 0 */2 * MON' })).cron).toBe('0 0 */2 * +MON');
+      expect((await change({ cron: '0 0 1-7 * */7' })).cron).toBe('0 0 1-7 * +*/7');
+    }));
+
   it('does not catch up on the days by which the clock was behind', () =>
     play(async ({ host, create, until, runs }) => {
       await create({ missed: 'all' });

@@ -1,6 +1,6 @@
 import { expect, it } from 'vitest';
 
-import { cronWarnings, firstDue, nextDue } from '#actors/schedule/due-times.ts';
+import { firstDue, nextDue, withVixieDays } from '#actors/schedule/due-times.ts';
 
 const at = (text: string): number => Date.parse(`2027-${text}Z`);
 
@@ -40,9 +40,13 @@ it('refuses an unknown time zone', () => {
   expect(() => firstDue({ cron: '@daily', timeZone: 'Berlin' }, 0)).toThrow('time zone is unknown');
 });
 
-it('warns where Vixie cron has other days', () => {
-  const doubtful = ['0 3 1-7 * */7', '0 0 */2 * 1'];
-  expect([...doubtful, '0 0 */2 * +1', '0 0 */2 * *', '0 0 1 * 1', '@daily'].filter((cron) => cronWarnings(cron).length > 0)).toEqual(
-    doubtful,
-  );
+it.each([
+  ['0 0 1-7 * */7', '01-03'],
+  ['0 0 */2 * 1', '01-11'],
+  ['0 0 */2 * +1', '01-11'],
+  ['0 0 */2 * *', '01-03'],
+  ['0 0 15 * 1', '01-04'],
+  ['@daily', '01-02'],
+])('%s has the days of Vixie cron', (cron, day) => {
+  expect(firstDue({ cron: withVixieDays(cron), timeZone: 'UTC' }, at('01-01T00:00'))).toBe(at(`${day}T00:00`));
 });
