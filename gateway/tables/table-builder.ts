@@ -65,7 +65,7 @@ export class TableBuilder {
   rows = 0;
   /** The number of shards whose results are missing from the table, wholly or in part. */
   unread = 0;
-  /** The number of rows that stand for a damaged record. */
+  /** The number of rows that stand for a damaged record, or for a result that cannot be read. */
   damaged = 0;
   /** False once a row was left out for the limit. */
   complete = true;
@@ -154,7 +154,7 @@ export class TableBuilder {
       if (this.rows === this.#options.limit) return void (this.complete = false);
       const damage = record.get(DAMAGE_FIELD);
       const fields = [...record].filter(([name]) => name !== DAMAGE_FIELD);
-      if (damage !== undefined) this.damaged += 1;
+      if (damage !== undefined || (records.length === 0 && losses.length > 0)) this.damaged += 1;
       for (const [name, value] of fields) this.#fields.set(name, this.#fields.get(name) !== false && parameters.get(name) === value);
       const line = `${JSON.stringify([outcome, [...parameters], fields, [damage, error].filter(Boolean).join('; ') || null] satisfies Row)}\n`;
       const bytes = Buffer.from(line);

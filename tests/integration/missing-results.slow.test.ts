@@ -39,6 +39,13 @@ it('names the input and the stderr of a shard that wrote nothing', async () => {
   expect((await corpgrid('results', id, '--out', 'again')).stdout).toContain('shard 1 (b.txt)');
 });
 
+it('fails --table if a result is too large for it, and writes the other rows', async () => {
+  const { corpgrid } = await userFolder(grid);
+  const { code, stdout, stderr } = await corpgrid('run', '--grid', 'n=1,200000', '--table', '-', '--', 'seq', '{n}');
+  expect([code, stderr]).toEqual([1, expect.stringContaining('error: the table lacks')]);
+  expect(stdout).toMatch(/done.*\r\n.*a table reads at most 1 MiB/);
+});
+
 it('runs a Slurm script with the command that submit recommends', async () => {
   const script =
     '#SBATCH -a 2-3\n#SBATCH --mem-per-cpu=200\ncd $SLURM_SUBMIT_DIR\necho $SLURM_ARRAY_TASK_COUNT > $SLURM_ARRAY_TASK_ID.txt\n';

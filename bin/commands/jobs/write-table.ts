@@ -27,7 +27,7 @@ export interface WrittenTable extends MovedAside {
   readonly rows: number;
   /** Shards whose result is not in the table, or only in part. */
   readonly unread: number;
-  /** Rows that stand for a damaged record. */
+  /** Rows that stand for a damaged record, or for a result that cannot be read. */
   readonly damaged: number;
 }
 
@@ -156,7 +156,7 @@ export async function writeLocalTable(
   }
 }
 
-/** The report of a table. A damaged record also fails the command. */
+/** The report of a table. A damaged record or an unreadable result also fails the command. */
 export function tableLines({ file, rows, unread, damaged, ...moved }: WrittenTable): string[] {
   if (damaged > 0) process.exitCode = EXIT.failed;
   return [
