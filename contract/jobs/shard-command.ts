@@ -76,12 +76,12 @@ function valuesOf(spec: Template, index: number, row: TableRow | null): Readonly
   const values = new Map(Array.from(builtIn, ([name, text]) => [name, { text, variable: `CORPGRID_${name.toUpperCase()}` }]));
   const taken = new Set(Array.from(values.values(), ({ variable }) => variable));
   for (const [name, text] of parametersOf(spec, index, row)) {
-    if (values.has(name)) continue;
     const isOwn = sourcesOf(spec).some((source) => OWN_NAMES[source] === name);
     let variable = `CORPGRID_${isOwn ? '' : 'PARAM_'}${name.replaceAll(/\W/g, '_').toUpperCase()}`;
     while (taken.has(variable)) variable += '_';
     taken.add(variable);
-    values.set(name, { text, variable });
+    // A column with the name of a built-in placeholder has only its variable.
+    values.set(values.has(name) ? variable : name, { text, variable });
   }
   return values;
 }

@@ -86,7 +86,7 @@ export function checkRecord({ line, cells }: CsvRecord, header: Header, name: st
   return values;
 }
 
-export function headerOf(record: CsvRecord, { name, warn }: TextSource, wanted: readonly string[]): Header {
+export function headerOf(record: CsvRecord, { name }: TextSource, wanted: readonly string[]): Header {
   const { line, cells } = record;
   const refuse = (problem: string, fix: string): GridError => lineError(name, line, problem, fix);
   const all = cells.map(columnNameOf);
@@ -102,9 +102,6 @@ export function headerOf(record: CsvRecord, { name, warn }: TextSource, wanted: 
   }
   const repeated = names.find((column, n) => names.indexOf(column) !== n);
   if (repeated !== undefined) throw refuse(`has two columns named "${repeated}"`, 'give each column its own name');
-  for (const column of names.filter((each) => each === 'shard' || each === 'shards')) {
-    warn(`{${column}} is built in, so the column "${column}" of ${name} does not reach the program; rename the column`);
-  }
   return { ...record, names, positions: all.flatMap((column, at) => (column === '' ? [] : [at])), usedWidth };
 }
 

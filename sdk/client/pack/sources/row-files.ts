@@ -30,8 +30,14 @@ export function rowFilesOf(shards: object): RowFile[] {
 
 export async function readRows(packing: Packing, job: Job, format: RowFormat, source: TextSource, table: RowSink): Promise<ReadRows> {
   if (format === 'lines') return readList(packing, source, table);
-  const wanted = [...new Set(templatesOf(job).flatMap(placeholdersIn))].filter((name) => name !== 'shard' && name !== 'shards');
-  if (format === 'csv') return (await import('../csv-table.ts')).readCsv(packing, source, wanted, table);
+  const used = [...new Set(templatesOf(job).flatMap(placeholdersIn))];
+  const wanted = used.filter((name) => name !== 'shard' && name !== 'shards');
+  if (format === 'csv') {
+    const read = await (await import('../csv-table.ts')).readCsv(packing, source, wanted, table);
+    const taken = read.columns.find((column) => used.includes(column) && !wanted.includes(column));
+    if (taken === undefined) return read;
+    throw new GridError('BAD_SPEC', `${source.name} has a column "${taken}", but {${taken}} is built in`, { fix: 'rename the column' });
+  }
   return readJsonl(packing, source, table, {
     // With a module, a line is only standard input: braces in existing job files must keep their meaning.
     wanted: job.run === undefined ? [] : wanted,

@@ -110,11 +110,17 @@ describe('a CSV file', () => {
     expect((await rowsOf(job)).at(-1)?.line).toBe(6000);
   });
 
-  it.each([
-    ['the header of a.csv is in line 3; the text above it was skipped as a title', 'Exported,today\n\nrate,mode\n1,a\n'],
-    ['{shard} is built in, so the column "shard" of a.csv does not reach the program; rename the column', 'rate,mode,shard\n1,a,x\n'],
-  ])('gets the warning: %s', async (warning, csv) => {
-    expect((await pack(csv)).warnings).toContain(warning);
+  it('warns of a skipped title', async () => {
+    const { warnings } = await pack('Exported,today\n\nrate,mode\n1,a\n');
+    expect(warnings).toContain('the header of a.csv is in line 3; the text above it was skipped as a title');
+  });
+
+  it('gives a column named shard its variable, and refuses the ambiguous placeholder', async () => {
+    const job = await pack('rate,mode,shard\n1,a,x\n');
+    const [row = null] = await rowsOf(job);
+    expect(shardCommandOf(job.spec, 0, row).env).toMatchObject({ CORPGRID_SHARD: '0', CORPGRID_PARAM_SHARD: 'x' });
+    expect(job.warnings).toEqual([]);
+    await expect(pack('rate,shard\n1,x\n', ['{shard}'])).rejects.toThrow('has a column "shard", but {shard} is built in');
   });
 
   it.each([
