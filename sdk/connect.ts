@@ -119,9 +119,7 @@ export interface Client extends Fleet, Deployments {
   readonly jobs: {
     /** Newest first. */
     list(options?: JobFilter): Promise<JobSummary[]>;
-    /**
-     * By id, id prefix or name. A name selects your newest job, or else a colleague's, whom `warnings` names. @throws GridError NOT_FOUND
-     */
+    /** By id, id prefix or name. A name selects your newest job. `warnings` say if it is a colleague's. @throws GridError NOT_FOUND */
     get(id: string): Promise<Job>;
     /** Cancels the jobs with these full ids. The outcomes are in their order, and a refusal affects no other job. */
     cancel(ids: readonly string[]): Promise<PromiseSettledResult<JobSummary>[]>;

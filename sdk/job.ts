@@ -80,9 +80,8 @@ export interface Job {
   /** Files that were left out and likely mistakes, found while the job was packed. Empty for a handle from `jobs.get`. */
   readonly warnings: readonly string[];
   /**
-   * Waits for the job's end, and says what its shards looked for that exists only on this machine. A warning has probably changed a result
-   * or caused a failure. Unless it is called first, `results`, `stream`, `download` and `table` emit the warnings with
-   * `process.emitWarning`.
+   * Waits for the job's end, and says what its shards looked for that exists only on this machine. Each of the `warnings` means that a
+   * result is not the local one. Unless this is called first, `results`, `stream`, `download` and `table` throw them as an error.
    */
   missed(options?: Abortable): Promise<{ readonly warnings: readonly string[]; readonly notes: readonly string[] }>;
   status(): Promise<JobSummary>;

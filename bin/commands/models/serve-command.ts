@@ -43,7 +43,7 @@ export function serveCommand(program: Command, models: Command): void {
     .description('register a model whose server, such as vLLM, the grid starts on demand')
     .addHelpText('before', `Example:\n  ${EXAMPLE}\n`)
     .requiredOption('--port <port>', 'the port on which the command serves OpenAI’s API')
-    .option('--model <id>', 'which model answers, if the server lists several (default: the one with this name, or else the first)')
+    .option('--model <id>', 'which model answers, if the server lists several (default: the one with this name)')
     .option('--start-timeout <duration>', 'how long the command may take until it answers (default: 15m)')
     .option('--idle-timeout <duration>', 'stop a server after this time without requests (default: 30m)')
     .option('--tenant <name>', 'run replicas with the pools, secrets and quotas of this tenant (default: yours)');
