@@ -3,8 +3,8 @@ import { ModelEngine } from '#contract/jobs/requirements.ts';
 import type { ReputationUpdate } from '#store/changes.ts';
 
 /**
- * Interprets an audit's logit gaps, and decides the consequences for the devices. docs/internals/inference.md, "Audits", has the figures
- * and their method. A gap says how far the auditor's logits would have to differ to yield the token that the author sent.
+ * Interprets an audit's logit gaps, and decides the consequences for the devices. docs/internals/inference.md, "Audits", has the
+ * method. A gap says how far the auditor's logits would have to differ to yield the token that the author sent.
  */
 
 /** The largest allowed gap at one position, in logits. A larger one is not a rounding difference. */
