@@ -6,6 +6,7 @@ import type { LogStream, ResourceSample } from '#contract/agent/attempt-report.t
 import type { EnvironmentLayout } from '#contract/environments/built-environment.ts';
 import type { ExecChannel, ExecCommand } from '#contract/exec/exec.ts';
 import type { Capture } from '#contract/environments/capture.ts';
+import type { ClientPath } from '#contract/jobs/client-paths.ts';
 import type { Scheduler } from '#runtime/actor/host.ts';
 
 import type { TimedWait } from './calls/timed-waits.ts';
@@ -183,6 +184,8 @@ export interface TreeOptions {
   readonly binds?: readonly Bind[] | undefined;
   /** The sandbox runs only one command, which gets a `WorkerChannel`. */
   readonly hasChannel?: boolean | undefined;
+  /** Under bubblewrap, for a worker: each is mounted if its target is free. No step of its place may be a file or a link. */
+  readonly clientPaths?: readonly ClientPath[] | undefined;
   /** Opens `NETWORK_PORT`. Without bubblewrap it is only for builds (loopback-proxy.ts). */
   readonly hasNetwork?: boolean | undefined;
   /** With a network: the canonical patterns of the hosts to which a program may connect without the proxy's protocol. */

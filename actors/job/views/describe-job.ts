@@ -2,6 +2,7 @@ import { adaptsMemory } from '#actors/services/scheduling/memory.ts';
 import type { JobDescription } from '#contract/api/job-description.ts';
 import { inputLabel, type ShardReport } from '#contract/api/shard-reports.ts';
 import { CAPTURE_VARIABLE } from '#contract/environments/capture.ts';
+import { CLIENT_PATHS_VARIABLE } from '#contract/jobs/client-paths.ts';
 import { type JobSpec, mapShardCount } from '#contract/jobs/job-spec.ts';
 import { GridError } from '#runtime/errors.ts';
 import type { ObjectReader } from '#runtime/objects/objects.ts';
@@ -49,7 +50,8 @@ function describeCalls({ run, worker, deployment }: JobSpec): JobDescription['ca
 
 /** Without those that a client has added for itself. One of them has the variables of its user's shell. */
 function shownVariables(env: JobSpec['env'] = {}, isPython: boolean): JobSpec['env'] {
-  const shown = Object.entries(env).filter(([name]) => name !== CAPTURE_VARIABLE && !(isPython && name === 'PYTHONPATH'));
+  const own = [CAPTURE_VARIABLE, CLIENT_PATHS_VARIABLE, ...(isPython ? ['PYTHONPATH'] : [])];
+  const shown = Object.entries(env).filter(([name]) => !own.includes(name));
   return shown.length === 0 ? undefined : Object.fromEntries(shown);
 }
 

@@ -122,7 +122,7 @@ export function environmentOf(
     };
     given = variablesOf({ layout: 'root', variables: { ...Object.fromEntries(view.variables ?? []), ...given, ...driver } }, {}, gpus);
   }
-  if (process && view?.scope === 'user') given = { ...given, ...withoutWorkLink(process, given, tree) };
+  if (process && (view?.scope === 'user' || process.worker !== undefined)) given = { ...given, ...withoutWorkLink(process, given, tree) };
   // The client has put the commands of the user's own packages before the environment's.
   if (user['PATH'] && given['PATH'])
     given = { ...given, PATH: given['PATH'].replace(`${ENVIRONMENT_PATH}/bin:`, (bin) => `${bin}${user['PATH']}:`) };

@@ -6,9 +6,11 @@ import { PublicSettings } from '#agent/sandbox/public-settings.ts';
 import type { Sandbox } from '#agent/sandbox/sandbox.ts';
 import { outerInputsIn } from '#contract/data/outer-inputs.ts';
 import { hasRoot, localViewIn } from '#contract/environments/capture.ts';
+import { type ClientPath, clientPathsIn } from '#contract/jobs/client-paths.ts';
 import { MIB } from '#contract/primitives.ts';
 import type { Cancellable } from '#runtime/actor/host.ts';
 import { evictOldest } from '#runtime/evict-oldest.ts';
+import { parentsOf } from '#runtime/files/relative-path.ts';
 
 import type { DriverContext, Layer, PreparedAttempt } from '../driver.ts';
 import { type CapturedLayers, splitCaptured } from './captured-layers.ts';
@@ -125,6 +127,7 @@ function createOpener(
       entries,
       overlay,
       outer,
+      clientPaths: view === undefined ? clientPathsOf(request, shared) : [],
       program,
       checkpointFolder,
       gpus,
@@ -255,6 +258,12 @@ export function createSandboxPool(context: DriverContext): SandboxPool {
       await linkLayers.removeUnused();
     },
   };
+}
+
+/** A mount would follow a link of the job. */
+function clientPathsOf({ process }: PreparedAttempt, { entries }: WorkPlan): ClientPath[] {
+  const isFolder = (step: string): boolean => (entries.get(step)?.kind ?? 'folder') === 'folder';
+  return process?.worker === undefined ? [] : clientPathsIn(process.env).filter(([place]) => parentsOf(`${place}/`).every(isFolder));
 }
 
 /** The options that an attempt states itself. */

@@ -1,6 +1,7 @@
 import path from 'node:path';
 
 import { type Capture, WORK_PATH } from '#contract/environments/capture.ts';
+import type { ClientPath } from '#contract/jobs/client-paths.ts';
 import { pathProblem } from '#runtime/files/relative-path.ts';
 
 import { type CapturedFiles, type OuterTree, STAND_IN_TIME, type TreeOptions } from '../process-tree.ts';
@@ -17,6 +18,9 @@ import { sharedFolderMounts } from './system-view.ts';
 /** The sandbox needs these folders for itself and for the system's software. */
 export const SYSTEM_FOLDER = /^\/(s?bin|lib(x?32|64)?|usr|etc|proc|sys|dev|run|corpgrid)(\/|$)/;
 
+/** The working directory of a worker whose client has its files below /work. */
+const OTHER_WORK_PATH = '/corpgrid-work';
+
 const isWithin = (folder: string, file: string): boolean => `${file}/`.startsWith(`${folder}/`);
 
 export interface JobPaths {
@@ -30,6 +34,7 @@ export interface JobPaths {
   readonly others: readonly Mount[];
   readonly outer: readonly Mount[];
   readonly unplaced: readonly OuterTree[];
+  readonly clientPaths: readonly ClientPath[];
   /** The home folder and the folders above the job's paths, from the top down. One that has any of `others` below it is read-only. */
   readonly folders: readonly { readonly target: string; readonly isWritable: boolean }[];
 }
@@ -56,7 +61,7 @@ function hidesCaptured({ place, entries }: OuterTree, target: string, { root }: 
 
 /** @param given the options that mount the system's software */
 export function placeJob(given: readonly string[], options: TreeOptions, placesOuter: boolean): JobPaths {
-  const { user, root, homeFolder, sharedFolders } = options;
+  const { user, root, homeFolder, sharedFolders, clientPaths: asked = [] } = options;
   const captured = capturedEntries(options);
   // A captured file takes precedence over the machine's software and the image.
   const system = mountsIn(given).filter(
@@ -71,7 +76,8 @@ export function placeJob(given: readonly string[], options: TreeOptions, placesO
   const isFree = (location: string): boolean =>
     isOutside(location) && location !== '/tmp' && !taken.some((each) => isWithin(location, each));
 
-  const work = user === undefined ? (root?.workdir ?? WORK_PATH) : isFree(user.workdir) ? user.workdir : WORK_PATH;
+  const usual = asked.some(([, target]) => isWithin(WORK_PATH, target) && isFree(target)) ? OTHER_WORK_PATH : WORK_PATH;
+  const work = user === undefined ? (root?.workdir ?? usual) : isFree(user.workdir) ? user.workdir : WORK_PATH;
   taken.push(work);
   const outer: Mount[] = [];
   const unplaced: OuterTree[] = [];
@@ -81,6 +87,13 @@ export function placeJob(given: readonly string[], options: TreeOptions, placesO
       outer.push(...mountsIn(['--ro-bind', path.join(tree.layer.folder, tree.place), target]));
       taken.push(target);
     } else unplaced.push(tree);
+  }
+
+  const clientPaths: ClientPath[] = [];
+  for (const [place, target] of asked) {
+    if (!isFree(target)) continue;
+    clientPaths.push([place, target]);
+    taken.push(target);
   }
 
   const hasOthersIn = (folder: string): boolean => others.some(({ target }) => isWithin(folder, target));
@@ -107,6 +120,7 @@ export function placeJob(given: readonly string[], options: TreeOptions, placesO
     others,
     outer,
     unplaced,
+    clientPaths,
     folders: [...folders].sort().map((target) => ({ target, isWritable: user !== undefined && !hasOthersIn(target) })),
   };
 }

@@ -342,6 +342,7 @@ sub set_up {
   my %limits = take_list(\@fields);
   @emptied = take_list(\@fields);
   %is_mount_point = map { $_ => 1 } $workdir, @emptied, take_list(\@fields);
+  set_up_aliases(take_list(\@fields));
   @shared_paths = take_entries(\@fields, \%shared, \%shared_times);
 
   pass_port($channel, $port) if $port;

@@ -132,6 +132,7 @@ async function populate(
   const { entries, overlay, program, binds = [], checkpointFolder, homeFolder, cores, memoryBytes, gpus, environment, isWatched } = options;
   const at = (...names: string[]): string => path.join(root, ...names);
   await Promise.all(['work', 'root', 'in', 'out', 'etc'].map((name) => mkdir(at(name))));
+  for (const [place] of overlay ? [] : paths.clientPaths) await mkdir(at('work', place), { recursive: true });
   // Without a name server in this file, resolvers ask 127.0.0.1. Many images name another one.
   const hasResolver = (image: string): boolean =>
     lstatSync(path.join(image, 'etc/resolv.conf'), { throwIfNoEntry: false })?.isFile() === true;
@@ -189,6 +190,11 @@ async function populate(
     ...(rootPlan ? [] : paths.folders.map(({ target }) => ['--dir', target])),
     own,
     ...paths.outer.map(({ words }) => words),
+    // work-overlay.pl mounts the folders of an overlay.
+    ...paths.clientPaths.map(([place, target]) => [
+      ...[...foldersAbove(target), target].flatMap((folder) => ['--dir', folder]),
+      ...(overlay ? [] : ['--bind', at('work', place), target]),
+    ]),
     ...paths.workLinks.map((target) => ['--symlink', paths.work, target]),
     ...(isWhole ? [] : Object.keys(etc).map((name) => ['--ro-bind', at('etc', name), `/etc/${name}`])),
     ['--ro-bind', at('in'), '/corpgrid/in', '--bind', at('out'), '/corpgrid/out'],

@@ -22,7 +22,7 @@ import {
   type TreeOptions,
 } from '../process-tree.ts';
 import { DirectConnections } from './direct-connections.ts';
-import { hasTimeZone, IMAGE_AUTHORITIES, imageMounts, prefixMounts } from './environment-view.ts';
+import { foldersAbove, hasTimeZone, IMAGE_AUTHORITIES, imageMounts, prefixMounts } from './environment-view.ts';
 import { HostAddresses } from './host-addresses.ts';
 import { type HostPerl, type Perl, perlCommand } from './host-perl.ts';
 import { type JobPaths, needsRoomIn, placeJob } from './job-paths.ts';
@@ -166,14 +166,15 @@ export async function openTree(tools: TreeTools, options: TreeOptions): Promise<
       Number(options.isChecked === true),
     ];
     const workerPipes = hasWorkerPipes ? [WORKER_PIPES.requests, WORKER_PIPES.replies] : [];
-    const outer = [...paths.outer.map(({ target }) => target), ...paths.workLinks];
-    const lists = [filters.listening, workerPipes, groups, Object.entries(limits).flat(), folder.emptied, outer].flatMap(listOf);
+    const aliases = paths.clientPaths.flatMap(([place, target]) => [target, `${workdir}/${place}`]);
+    const outer = [...paths.outer.map(({ target }) => target), ...paths.workLinks, ...aliases, ...aliases.flatMap(foldersAbove)];
+    const lists = [filters.listening, workerPipes, groups, Object.entries(limits).flat(), folder.emptied, outer, aliases].flatMap(listOf);
     pipeOf(child, 0).write(encodeMessage(['setup', ...settings, ...lists, ...shared]));
     const randomized = options.randomIds === true ? randomizeIds(perl, tools.arch, supervisor) : undefined;
     const direct = port && addresses && new DirectConnections(addresses);
     if (direct !== undefined && (await Promise.race([port?.opened.then(() => true), ended])) === true)
       await direct.open(perl, tools.arch, supervisor);
-    const overlay = options.overlay && new WorkOverlay(perl, tools.arch, supervisor, options.overlay.length, workdir);
+    const overlay = options.overlay && new WorkOverlay(perl, tools.arch, supervisor, options.overlay.length, workdir, aliases);
     const placeRoot = async (): Promise<string | null> =>
       folder.rootPlan ? mountRoot(perl, tools.arch, supervisor, folder.rootPlan) : null;
     if (trial !== undefined) answerTrial(pipeOf(child, WORKER_PIPES.replies), pipeOf(child, WORKER_PIPES.requests), trial);
@@ -196,8 +197,8 @@ export async function openTree(tools: TreeTools, options: TreeOptions): Promise<
 
 function variablesOf({ work, home }: JobPaths, { user, root, environment }: TreeOptions): Record<string, string> {
   if (root !== undefined && user === undefined) return { PWD: work, HOME: root.home };
-  const own = user && { PWD: work, HOME: home ?? ENVIRONMENT.HOME, USER: user.user };
-  return { ...ENVIRONMENT, ...own, ...(!hasTimeZone(environment) && { TZ: 'UTC' }) };
+  const own = user && { HOME: home ?? ENVIRONMENT.HOME, USER: user.user };
+  return { ...ENVIRONMENT, PWD: work, ...own, ...(!hasTimeZone(environment) && { TZ: 'UTC' }) };
 }
 
 /** The programs and libraries that a sandbox sees, and the command that starts Perl among them. */
@@ -378,8 +379,10 @@ function createProcessTree(
     },
     oomKills: cgroup && (() => cgroup.oomKills()),
     activity: async () => activityOf(root, await listProcesses(root)),
-    openFiles: async () =>
-      isRunning() ? listOpenFiles(await listProcesses(root), options.root ? [''] : [paths.work, '/corpgrid', ...scratch]) : [],
+    async openFiles() {
+      const folders = [paths.work, ...paths.clientPaths.map(([, target]) => target), '/corpgrid', ...scratch];
+      return isRunning() ? listOpenFiles(await listProcesses(root), options.root ? [''] : folders) : [];
+    },
     async signalHandlers(signal) {
       const handlers = isRunning() ? handlersOf(await listProcesses(root), signal) : [];
       if (handlers.length > 0) supervisor.send(['signal', signal.slice('SIG'.length), ...handlers]);

@@ -1,12 +1,14 @@
 # Mounts a new overlay on a sandbox's /work for each byte on its standard input, and answers with a byte (work-overlay.ts). The agent asks
 # only while no command runs. This process is outside the sandbox's PID namespace, so no process that a command can see has a capability.
 #
-# PLAN has the architecture, a process of the sandbox, and the number of layers, and WORK the working directory. Like supervisor.pl, it loads no module.
+# PLAN has the architecture, a process of the sandbox, and the number of layers, and WORK the working directory. ALIASES has pairs of a mount
+# point and a folder of the overlay, in hexadecimal digits. Like supervisor.pl, it loads no module.
 use v5.14;
 
 my ($arch, $pid, $layers) = split ' ', $ENV{PLAN};
 my ($SETNS, $MOUNT, $UMOUNT) = @{ { x64 => [308, 165, 166], arm64 => [268, 40, 39] }->{$arch} };
-my ($NS_GET_USERNS, $CLONE_NEWUSER, $CLONE_NEWNS, $NOSUID_NODEV, $MNT_DETACH) = (0xb701, 0x10000000, 0x20000, 6, 2);
+my ($NS_GET_USERNS, $CLONE_NEWUSER, $CLONE_NEWNS, $NOSUID_NODEV, $MS_BIND, $MNT_DETACH) = (0xb701, 0x10000000, 0x20000, 6, 0x1000, 2);
+my %aliases = map { pack 'H*', $_ } split ' ', $ENV{ALIASES};
 my ($type, $work) = ('overlay', $ENV{WORK});
 # Without `volatile`, each first write to an input would flush that file, and each unmount the whole disk.
 my $options = 'userxattr,volatile,upperdir=../upper,workdir=../state,lowerdir=' . join ':', map { "/corpgrid/layers/$_" } reverse 0 .. $layers - 1;
@@ -35,6 +37,10 @@ while (1) {
   syscall($MOUNT, $type, $work, $type, $NOSUID_NODEV, $options) == 0 or die "mounting an overlay: $!\n";
   # The kernel creates these without permissions, and the agent must measure and remove them.
   chmod 0700, qw(work work/incompat work/incompat/volatile);
+  while (my ($target, $source) = each %aliases) {
+    while ($source =~ m{(?<=.)/|\z}g) { mkdir $` and chown +(stat $work)[4, 5], $` }
+    syscall($MOUNT, $source, $target, 0, $MS_BIND, 0) == 0 or die "mounting $target: $!\n";
+  }
   syswrite STDOUT, 'm';
   sysread STDIN, $request, 1 or exit;
   syscall($UMOUNT, $work, $MNT_DETACH) == 0 or die "unmounting the overlay: $!\n";

@@ -17,9 +17,24 @@ export class WorkOverlay {
   /** An open descriptor of the mounted folder, which keeps its files readable after the sandbox has ended. */
   #descriptor: number | undefined;
 
-  /** @param layers the number of folders in the /corpgrid/layers of the process `pid` */
-  constructor([perl = '', ...args]: readonly string[], arch: string, pid: number, layers: number, workdir: string) {
-    const env = { SCRIPT, PLAN: [arch, pid, layers].join(' '), WORK: workdir };
+  /**
+   * @param layers the number of folders in the /corpgrid/layers of the process `pid`
+   * @param aliases further mount points, each followed by its folder in the overlay
+   */
+  constructor(
+    [perl = '', ...args]: readonly string[],
+    arch: string,
+    pid: number,
+    layers: number,
+    workdir: string,
+    aliases: readonly string[],
+  ) {
+    const env = {
+      SCRIPT,
+      PLAN: [arch, pid, layers].join(' '),
+      WORK: workdir,
+      ALIASES: aliases.map((each) => Buffer.from(each).toString('hex')).join(' '),
+    };
     const mounter = spawn(perl, [...args, '-e', 'eval $ENV{SCRIPT} or die $@'], { env, cwd: '/', detached: true });
     this.#mounter = mounter;
     this.#workdir = workdir;

@@ -37,6 +37,17 @@ sub set_up_record {
   $ignored = $folders ? qr{$ROUTINE|$unvisited} : $ROUTINE;
 }
 
+# Further mount points of folders in the working directory, each with that folder.
+my %aliases;
+
+sub set_up_aliases { %aliases = @_ }
+
+sub unaliased {
+  my $path = shift;
+  index("$path/", "$_/") == 0 and return $aliases{$_} . substr $path, length for keys %aliases;
+  return $path;
+}
+
 sub in_work { index("$_[0]/", "$work/") == 0 }
 
 sub has_room {
@@ -59,9 +70,11 @@ sub take_path {
   my $folder = $has_folder ? shift : $AT_FDCWD;
   my $path = read_text($pid, shift);
   return if $path eq '';
-  return $path, @_ if $was_absolute = substr($path, 0, 1) eq '/';
-  my $start = readlink folder_link($pid, $folder) or return;
-  return "$start/$path", @_;
+  unless ($was_absolute = substr($path, 0, 1) eq '/') {
+    my $start = readlink folder_link($pid, $folder) or return;
+    $path = "$start/$path";
+  }
+  return %aliases ? unaliased($path) : $path, @_;
 }
 
 # Whether Landlock gives this right, or by default that to read. Its rules belong to files, so a link counts as its target.
@@ -87,9 +100,13 @@ sub rights_above {
   return $rights;
 }
 
+# The Python worker gives this mode to a file that stands for an unsent one, of which only the name and the size are known.
+sub is_stand_in { ((stat $_[0])[2] & 0177777) == 0100200 }
+
 # Only the first use of a path shows whether the command was given it.
 sub examine {
   my ($path, $use) = @_;
+  return note('missing', $path) if $use >= $APPENDS && in_work($path) && is_stand_in($path);
   if ($seen{$path}) {
     $missing{$path} = $READS if $use == $READS && $missing{$path} && ($missing{$path} == $APPENDS || !-e $path);
     $missing{$path} = $APPENDS if $use == $APPENDS && $missing{$path} == $CHECKS && !-e $path;
@@ -236,7 +253,7 @@ sub is_import {
   return 0 if (stat $last_checked{$pid})[1] != (stat $folder)[1];
   my $version = attributes($folder);
   return 0 if $checks < (($imported{$pid}{$folder} // $version) eq $version ? 3 : 1);
-  return 0 if $folder ne $work && $folder ne readlink "/proc/$pid/cwd" && !grep { /\.(?:py|so)\z/ } names($folder);
+  return 0 if $folder ne $work && $folder ne unaliased(readlink "/proc/$pid/cwd") && !grep { /\.(?:py|so)\z/ } names($folder);
   return $imported{$pid}{$folder} = $version;
 }
 
@@ -246,7 +263,7 @@ sub flags_at_start { (contents($_[0] =~ s{/fd/}{/fdinfo/}r) =~ /^pos:\s*0\nflags
 $HANDLERS{list} = sub {
   my ($pid, undef, $descriptor) = @_;
   my $link = folder_link($pid, $descriptor);
-  my $folder = readlink $link;
+  my $folder = unaliased(readlink $link);
   return if !in_work($folder) || $entries{"listed\0$folder"};
   # Only the start of a listing counts. The Python worker marks the scans for its own outputs with O_APPEND.
   my $flags = flags_at_start($link) // return;

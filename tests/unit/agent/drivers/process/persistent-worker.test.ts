@@ -5,7 +5,9 @@ import { afterEach, describe, expect, it } from 'vitest';
 
 import { WorkerLease } from '#agent/attempt/worker-lease.ts';
 import type { Layer, PreparedProcess, RunningProcess, WorkerSeat } from '#agent/drivers/driver.ts';
+import { MAX_COPIED } from '#agent/drivers/process/working-directory.ts';
 import { MAX_LEASE_BYTES } from '#contract/agent/lease-link.ts';
+import { CLIENT_PATHS_VARIABLE } from '#contract/jobs/client-paths.ts';
 import { headlineOf, quoteNote } from '#contract/jobs/failure-words.ts';
 import type { ShardFailure } from '#contract/jobs/failure.ts';
 import { realHost } from '#runtime/host.ts';
@@ -60,6 +62,24 @@ describe('a persistent worker', () => {
   it('carries inputs and outputs that are larger than any buffer', async () => {
     const text = 'x'.repeat(3_000_000);
     expect((await shard(`'${text}'`, { limits: { outputMiB: 4 } })).output === text).toBe(true);
+  });
+
+  it.runIf(hasFullSandbox).each([
+    ['/home/ann/study', 0],
+    ['/tmp/ann/study', 0],
+    ['/work/ann/study', MAX_COPIED.workerBytes + 1],
+  ])('sees a folder at %s, where its client has it, with inputs of %i bytes', async (target, size) => {
+    const layer = writeLayer(folder, { 'files/study/a': 'sent' });
+    const layers = [{ ...layer, entries: layer.entries.map((entry) => (entry.type === 'file' && size > 0 ? { ...entry, size } : entry)) }];
+    const asked = [
+      ['files/study/a', '/file'],
+      ['files', '/usr/ann'],
+      ['files/study', target],
+      ['files/new/folder', '/other'],
+    ];
+    const env = { [CLIENT_PATHS_VARIABLE]: JSON.stringify(asked) };
+    const line = `cd ${target} && cp a b && cp a /other && pwd -P && cd - >/dev/null && cat files/study/b files/new/folder/a; ls -d /file /usr/ann`;
+    expect((await shard(`\`${line}\` . ''`, { process: { layers, env } })).output).toBe(`${target}\nsentsent`);
   });
 
   it.runIf(hasFullSandbox)('gets the files of a shard without a copy, and only while shards name them', async () => {
