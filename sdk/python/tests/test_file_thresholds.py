@@ -9,6 +9,7 @@ from test_files import deliver
 from corpgrid._environment import own_code
 from corpgrid._files.inputs import Inputs
 from corpgrid._files.project import smallest
+from corpgrid._files.record import Miss
 from corpgrid._workflow import _CHANGED_BYTES, _MENTIONED_BYTES, _SHARED_BYTES
 
 pytestmark = pytest.mark.parametrize("excess", [0, 1])
@@ -22,7 +23,7 @@ def test_a_missed_file_is_sent_from_a_project_of_any_size(
     for name in "ab":
         (tmp_path / name).mkdir()
         (tmp_path / name / "file").write_text("1")
-    added = Inputs(tmp_path, [], None).add({tmp_path / "a/file"}, lambda _: False)
+    added = Inputs(tmp_path, [], None).add([Miss(tmp_path / "a/file", "relative", False)], lambda _: False)
     assert {tmp_path / "a", tmp_path / "a/file"} <= added
     assert ({tmp_path / "b", tmp_path / "b/file"} <= added) == (not excess)
 

@@ -75,7 +75,7 @@ def test_a_listing_counts_unless_the_pattern_of_python_code_excludes_the_other_f
 def test_a_private_file_is_never_recommended_or_sent(tmp_path: Path, subject: str) -> None:
     project = Project(tmp_path, "a.txt", ".env", ".env.production", ".netrc", "server.key", "../.profile", "../.ssh/config")
     (project.folder / "link").symlink_to("../.profile")
-    project.add = lambda paths: project.inputs.add(paths, lambda _: False)
+    project.add = lambda misses: project.inputs.add(misses, lambda _: False)
     assert "files=" not in project.observe(missing=[subject]).fix
     assert project.observe(missing=["a.txt"]) is REPEAT
     assert project.inputs.find() == [project.folder / "a.txt"]
@@ -84,7 +84,7 @@ def test_a_private_file_is_never_recommended_or_sent(tmp_path: Path, subject: st
 def test_nothing_of_the_home_folder_is_sent_unasked(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     project = Project(tmp_path, "letter.txt")
     monkeypatch.setenv("HOME", str(project.folder))
-    assert not project.inputs.add({project.folder / "letter.txt"}, lambda _: False)
+    assert not project.inputs.add([record.Miss(project.folder / "letter.txt", "relative", False)], lambda _: False)
 
 
 def test_a_network_drive_is_not_looked_up(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -130,6 +130,8 @@ def test_a_second_run_replaces_its_outputs_but_no_edited_file_and_none_of_the_us
     for text in ("first", "second"):
         assert run(write, {"out/a": text}) is None
         assert Path("out/a").read_text() == text
+    Path.cwd().rename(f"{Path.cwd()}-renamed")
+    assert run(write, {"out/a": "renamed"}) is None
     write({"out/a": "edited", "mine": "same"})
     assert run(write, {"mine": "same"}) is None
     for name in ("out/a", "mine"):
@@ -312,11 +314,35 @@ def test_what_a_thread_pool_or_a_dropped_subprocess_writes_later_arrives() -> No
     assert run(lambda: setattr(sys, "server", subprocess.Popen("cat", stdin=subprocess.PIPE))) is None
 
 
+@pytest.mark.skipif(sys.platform != "linux", reason="only Linux shows the processes of a call")
+def test_what_a_background_or_a_kept_process_writes_later_arrives() -> None:
+    def keep(line: str, **options: Any) -> None:
+        vars(sys)["kept"] = subprocess.Popen(line, shell=True, **options)
+
+    with corpgrid.Executor(1) as executor:
+        executor.submit(os.system, "(sleep 0.05; echo 1 > orphan) &").result()
+        executor.submit(keep, "sleep 0.05; echo 2 > kept").result()
+        assert [Path("orphan").read_text(), Path("kept").read_text()] == ["1\n", "2\n"]
+        assert "would be incomplete" in str(executor.submit(keep, "gzip > a.gz", stdin=subprocess.PIPE).exception())
+
+
+def test_a_listing_has_the_names_of_what_is_not_sent() -> None:
+    def listed() -> object:
+        walked = sorted((folder, sorted(folders), sorted(files)) for folder, folders, files in os.walk("."))
+        return walked, sorted(Path().rglob("*.js")), os.stat(".env").st_size
+
+    write({".env": "A=1", "a": "", "data/server.key": "", ".git/refs/heads/main": "", "data/node_modules/x/y.js": ""})
+    with corpgrid.Executor(1) as executor:
+        assert executor.submit(listed).result() == listed()
+        assert "found no .env" in str(executor.submit(read_or_default, ".env").exception())
+    assert sorted(run(os.listdir, "data", files="data", job={"network": {"allow": ["example.com"]}})) == ["node_modules", "server.key"]
+
+
 def test_a_subprocess_cannot_make_a_folder_that_exists() -> None:
-    write({"full/a": ""})
-    assert run(os.system, "mkdir -p full", job={"network": {"allow": ["example.com"]}}) == 0
-    assert run(os.system, "mkdir full") != 0
-    assert run(lambda: subprocess.call(["mkdir", "full"])) == 1
+    write({"full/a": "", "make.sh": "mkdir $1 full"})
+    for job in ({}, {"network": {"allow": ["example.com"]}}):
+        with corpgrid.Executor(1, files="make.sh", job=job) as executor:
+            assert list(executor.map(lambda option: subprocess.call(["sh", "make.sh", option]), ["", "-p"])) == [1, 0]
 
 
 def test_a_new_mode_of_an_existing_folder_is_not_lost() -> None:

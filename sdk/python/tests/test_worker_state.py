@@ -613,51 +613,64 @@ def test_a_caught_refusal_still_raises_and_other_variables_and_flags_travel(tmp_
     assert run(tmp_path, script, "", "dQw4w9WgXcQ_1080p.mp4") == ["NOT_SENT NOT_SENT", "small 3 1 dQw4w9WgXcQ_1080p.mp4"]
 
 
-@pytest.mark.parametrize(
-    ("step", "advanced"),
-    [
-        ("OWN.random()", "OWN"),
-        ("SEEDED.random()", "SEEDED"),
-        ("random.random()", "the generator of random"),
-        ("SEEN.append(1)", "SEEN"),
-        ("CACHE.update(a=LIMIT) or FRESH.random() or numpy.random.rand()", None),
-    ],
-)
-def test_a_miss_does_not_start_the_state_of_the_only_worker_again(tmp_path: Path, step: str, advanced: str | None) -> None:
+def test_a_miss_does_not_start_the_state_of_workers_again(tmp_path: Path) -> None:
     (tmp_path / "a.txt").write_text("text")
-    script = f"""
-        import numpy.random
-        OWN, SEEDED, FRESH, SEEN, CACHE, LIMIT = random.Random(1), numpy.random.default_rng(1), numpy.random.default_rng(), [], {{}}, 1
+    script = """
+        import numpy.random, own
+        OWN, SEEDED, FRESH, LIMIT = random.Random(1), numpy.random.default_rng(1), numpy.random.default_rng(), 1
+        SEEN, COUNTS, CACHE, MODEL = [], {}, {}, None
         random.seed(1)
-        def step(): return {step}
+        class Box: count = 0
+        box = Box()
+        box.items = {"a": []}
+        def count(key): COUNTS[key] = COUNTS.get(key, 0) + 1
+        def cached(key):
+            global MODEL
+            if MODEL is None: MODEL = object()
+            if key not in CACHE: CACHE[key] = LIMIT
+            return CACHE[key], FRESH.random(), numpy.random.rand()
+        def attribute(_): Box.count += 1
+        steps = [lambda _: OWN.random(), lambda _: SEEDED.random(), lambda _: random.random(), lambda n: SEEN.append(n), count]
+        steps += [attribute, lambda n: box.items["a"].append(n), own.step]
+        def size(): return len(SEEN)
         if __name__ == "__main__":
             LIMIT = 2
-            with grid() as pool:
-                pool.submit(step).result()
-                print(pool.submit(pathlib.Path("a.txt").read_text).result())
-                print(pool.submit(step).exception())
+            with grid(2) as pool:
+                for step in [cached, *steps]: pool.submit(step, 1).result()
+                print(pool.submit(pathlib.Path("a.txt").read_text).result(), pool.submit(cached, 1).exception())
+                print(pool.submit(lambda: size()).exception().fix)
+            for step in steps:
+                with grid() as pool:
+                    pool.submit(step, 1).result(), pool.submit(os.path.exists, "a.txt").result()
+                    print(pool.submit(step, 1).exception().message.split(",")[0].removeprefix("The call uses "))
     """
-    text, *error = run(tmp_path, script)
-    assert text == "text"
-    assert error[0].startswith(f"The call uses {advanced}, " if advanced else "None")
-    assert error[1:] == (['Fix: To send your files, add Executor(files=["a.txt"]).'] if advanced else [])
+    first, fix, *names = run(tmp_path, script, "TOTAL = 0\ndef step(n):\n    global TOTAL\n    TOTAL += n")
+    assert (first, fix) == ("text None", 'To send your files, add Executor(files=["a.txt"]).')
+    assert names == ["OWN", "SEEDED", "the generator of random", "SEEN", "COUNTS", "Box.count", "box.items", "own.TOTAL"]
 
 
-def test_an_object_that_the_top_builds_from_other_data_than_the_clients_raises(tmp_path: Path) -> None:
+def test_the_random_objects_of_the_top_are_the_clients_or_raise(tmp_path: Path) -> None:
     script = """
-        import logging, re
+        import logging, re, sqlite3, statistics
         STAMP, WORDS = str(random.random()), {"a", "b", "c", "d"}
         pattern, stable, log = re.compile(STAMP), re.compile("|".join(sorted(WORDS))), logging.getLogger(STAMP)
+        model, db = statistics.NormalDist(random.random()), sqlite3.connect(":memory:")
+        db.execute("create table t as select random()")
+        ROWS = db.execute("select * from t").fetchall()
         USE_CUDA = "CORPGRID_WORKER" in os.environ
         DEVICE = "cuda" if USE_CUDA else "cpu"
-        def fine(): return log.debug(STAMP), all(map(stable.match, WORDS)), USE_CUDA, DEVICE
-        def mixed(): return bool(pattern.match(STAMP))
+        def fine(mean): return log.debug(STAMP), all(map(stable.match, WORDS)), USE_CUDA, DEVICE, model.mean == mean
+        def built(): return bool(pattern.match(STAMP))
+        def derived(): return db.execute("select * from t").fetchall() == ROWS
         if __name__ == "__main__":
-            with grid() as pool: print(pool.submit(fine).result(), pool.submit(mixed).exception().message, sep="\\n")
+            with grid() as pool:
+                print(pool.submit(fine, model.mean).result())
+                for each in (built, derived): print(pool.submit(each).exception().message)
     """
-    fine, mixed = run(tmp_path, script)
-    assert fine == "(None, True, True, 'cuda')"
-    assert "computes pattern from STAMP" in mixed
+    fine, built, derived = run(tmp_path, script)
+    assert fine == "(None, True, True, 'cuda', True)"
+    assert "computes pattern from STAMP" in built
+    assert "computes ROWS from db" in derived
 
 
 def test_what_the_top_computes_from_a_secret_is_not_uploaded(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:

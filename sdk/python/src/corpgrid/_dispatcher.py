@@ -377,6 +377,7 @@ class Dispatcher:
         job = kind(session.connection, lambda error: self._explain("waiting for the coordinator", error.message))
         add = functools.partial(session.inputs.add, was_returned=session.outputs.returned.has) if session.may_repeat else None
         job.missed = MissedFiles(job.get, session.inputs.origin, self._options, add)
+        job.missed.advanced.update(session.inherited)
         self._job = job
         job.submit(session.spec)
         if job is not self._job:
@@ -490,12 +491,13 @@ class Dispatcher:
             if (printed or result.get("stderrBase64")) and not has_read_log:
                 self._read_log(job)
                 has_read_log = True
-            misses = job.missed.check(result, ending, batch[0].sent_at) if isinstance(ending, list) else []
+            records = ending if isinstance(ending, list) else []
+            endings = [self._ending(record, device, kept) for record in records]
+            lacks_module = any(lacks for *_, lacks in endings)
+            misses = job.missed.check(result, records, batch[0].sent_at, lacks_module) if records else []
             if job.missed.needs_new_workers and job is self._job and self._session is not None:
                 self._session.lost = job.missed.lost
                 self._is_outdated = True
-            records = ending if isinstance(ending, list) else []
-            endings = [self._ending(record, device, kept) for record in records]
             # Each repetition for a file has more files, so they end.
             again = [
                 miss is REPEAT or (lacks and call.repeats < MAX_REPEATS)

@@ -1,11 +1,13 @@
 """What an executor prepares before its first call, and keeps current: the connection, the job spec and the program's settings."""
 
 import dataclasses
+import json
 import pickle
+import stat
 import sys
 import threading
 import time
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Sequence
 from pathlib import Path
 from typing import Any
 
@@ -23,7 +25,7 @@ from ._pickling import Packed, Packer, globals_of, pickle_whole
 from ._program.changes import Changes
 from ._program.secrets import secret_lines
 from ._program.top import current_top
-from ._worker.messages import INITIALIZER_FILE, SETUP_FILE, TIMES_FILE, Outcome, Settings, Setup
+from ._worker.messages import CLIENT_PATHS_VARIABLE, INITIALIZER_FILE, SETUP_FILE, TIMES_FILE, Outcome, Settings, Setup
 
 
 class Session:
@@ -52,6 +54,8 @@ class Session:
         self.spec: dict[str, Any] = {}
         self.lost = Setup().lost
         """For the next job."""
+        self.inherited: Sequence[str] = ()
+        """What was `lost` before the job of `spec`."""
         self.may_repeat = self.defers = job.keys().isdisjoint(("network", "mounts", "secrets"))
         """Packages and files are sent when a call needs them, unless repeating it could have outside effects."""
         self.default_system: str | None = None
@@ -81,22 +85,24 @@ class Session:
             own, top = self.environment.own_files, self.packer.top
             self._changes.note_sent(own)
             settings, _ = self._take_settings()
-            layout, files, links = self.inputs.place(own, with_empty=self.defers, start=top.folder if top else None)
+            layout, files, links = self.inputs.place(own, may_repeat=self.defers, start=top.folder if top else None)
             self.packer.roots = tuple(client for client, _ in layout.roots if layout.translates)
             self._package_data = [file for file in own.values() if file.suffix != ".py"]
-            self._versions = _versions_of([*files.values(), *self._package_data])
+            self._versions = _versions_of([*files.values(), *self._package_data, *self.inputs.names])
             bundles = upload_bundles(self.connection, files, links)
             versions = {name: version for name, file in files.items() if (version := self._versions[file])}
             if versions:
                 listed = pickle.dumps([(name, modified, _private_mode(files[name])) for name, (_, modified, _) in versions.items()], 5)
                 bundles.insert(0, {"object": upload_file_set(self.connection, {TIMES_FILE: listed})})
-            shared = Setup(layout, settings, [*self._changes.variables.items()], top.source if top else None, options.max_workers == 1)
-            shared, self.lost = shared._replace(lost=self.lost), Setup().lost
+            shared = Setup(layout, settings, [*self._changes.variables.items()], top.source if top else None, self.lost)
+            self.inherited, self.lost = self.lost[0], Setup().lost
             setup = {SETUP_FILE: pickle.dumps(shared, 5)}
             setup |= {} if options.initializer is None else {INITIALIZER_FILE: options.initializer}
             bundles.append({"object": upload_file_set(self.connection, setup)})
             times = {"fileTimes": upload_times(self.connection, versions)} if versions else {}
             self.spec = {**options.spec(self.environment.spec, bundles), **times}
+            # A brace must not start a placeholder.
+            self.spec["env"][CLIENT_PATHS_VARIABLE] = json.dumps(layout.mounts).replace("{", "\\u007b")
 
     def refresh(self, is_thorough: bool, is_idle: bool) -> bool:
         """Updates `settings`, and returns whether the workers' code or files are outdated.
@@ -115,7 +121,7 @@ class Session:
     def _examine(self, is_idle: bool) -> bool:
         start = time.monotonic()
         _, has_edits = self._take_settings()
-        has_changed_files = self._examine_files([*self.inputs.find(), *self._package_data], is_idle)
+        has_changed_files = self._examine_files([*self.inputs.find(), *self._package_data, *self.inputs.names], is_idle)
         self._examined_at = time.monotonic()
         self._examining_seconds = self._examined_at - start
         return has_edits or has_changed_files
@@ -166,7 +172,8 @@ def _private_mode(file: Path) -> int:
 def _versions_of(files: Iterable[Path]) -> dict[Path, Version | None]:
     def current(file: Path) -> Version | None:
         try:
-            return version_of(file.stat())
+            status = file.stat()
+            return (0, 0, 0) if stat.S_ISDIR(status.st_mode) else version_of(status)
         except OSError:
             return None
 

@@ -232,7 +232,7 @@ class Workflow:
         products = {str(self.root / name) for name in running.products}
         # On the worker, the workflow itself lists all folders and checks their visible files, so that shows nothing about the command.
         looked_for = {"observations": [each for each in record["observations"] if each["kind"] == "missing"]}
-        for path, how, is_private in MissFinder(origin).new_misses(looked_for, running.sent_at):
+        for path, how, is_private, _ in MissFinder(origin).new_misses(looked_for, running.sent_at):
             is_known = str(path) in running.listing.files or str(path) in running.listing.folders or is_within(str(path), products)
             name = os.path.relpath(path) if path.is_relative_to(self.root) or how == "relative" else str(path)
             if not is_known and name not in self._shown and how != "system" and not (how == "home" and is_private):

@@ -86,3 +86,19 @@ def test_the_listing_of_a_subprocess_counts_and_that_of_the_worker_does_not() ->
     assert run("grid.submit(shell, 'ls data').result()", files=["data/shop.db"]) == ("['shop.db', 'shop.db-wal']", [])
     Path("secrets.yaml").touch()
     assert run("grid.submit(importlib.metadata.version, 'packaging').result()", files=["data/shop.db"])[1] == []
+
+
+def test_a_call_has_the_clients_paths() -> None:
+    line = "pwd -P | gzip > where.gz; pwd -P | md5sum; ls $PWD/data"
+    expected = subprocess.getoutput(line).split()
+    os.remove("where.gz")
+    assert run(f"grid.submit(shell, {line!r}).result()", files=["data"]) == (str(expected), [])
+    assert subprocess.getoutput("gunzip < where.gz") == os.getcwd()
+
+
+def test_a_subprocess_lists_what_is_not_sent_but_cannot_read_it() -> None:
+    for name in (".settings", "data/server.key", ".git/refs/main"):
+        Path(name).parent.mkdir(parents=True, exist_ok=True)
+        Path(name).write_text("text")
+    assert run("grid.submit(shell, 'find . | sort').result()") == (str(subprocess.getoutput("find . | sort").split()), [])
+    assert run("grid.submit(shell, 'test -f .settings && cat .settings').result()", files=["data"]) == ("", [".settings"])

@@ -13,7 +13,7 @@ from .._program.secrets import has_secret_content, is_secret_file
 from .._worker.messages import Layout
 from .._worker.patterns import is_cache, literal_start
 from .project import Listing
-from .record import MIRROR, Origin
+from .record import MIRROR, Miss, Origin
 
 _MAX_FOLDERS = 1000
 _PROJECT_BYTES = 100 * 2**20
@@ -21,6 +21,9 @@ _PROJECT_FILES = 10_000
 """As for `corpgrid run`, a larger project is not sent whole."""
 _SCRIPT_FOLDER = ".script"
 """Stands for that of a script outside the folders of the files."""
+_MAX_NAMES = 20_000
+_MAX_STAND_IN_BYTES = 256 * 2**20
+"""A stand-in is a sparse file, but a sandbox limits the size of any file."""
 _MAX_OUTPUT_BYTES = 64 * 2**20
 
 
@@ -32,6 +35,10 @@ class Inputs:
         self._added: frozenset[Path] = frozenset()
         """The files and folders of the project, once a call has missed one."""
         self._links: dict[Path, Path] = {}
+        self._listed: set[Path] = set()
+        """The entries that a call has listed, and that cannot be sent."""
+        self.names: list[Path] = []
+        """The folders and stand-ins of the last `place`."""
         origin = _origin_of(cwd, cwd, [cwd], [])
         self.origin = origin._replace(places=[(f"{MIRROR}/{cwd.name}/", cwd), *origin.places])
         """That of the last `place`."""
@@ -58,9 +65,12 @@ class Inputs:
                     found.add(file)
         return sorted(found.union(self._replaceable(), filter(Path.is_file, self._added)))
 
-    def add(self, missed: Collection[Path], was_returned: Callable[[Path], bool]) -> frozenset[Path]:
-        """Adds the files that `corpgrid run` would send, and those that earlier calls have returned. Returns all that were ever added."""
-        cwd = self._cwd
+    def add(self, misses: Collection[Miss], was_returned: Callable[[Path], bool]) -> frozenset[Path]:
+        """Adds the files that `corpgrid run` would send, and those that earlier calls have returned. Returns all that were ever added.
+
+        Of the other entries that a call has listed, it adds the names.
+        """
+        cwd, missed = self._cwd, {each.path for each in misses}
         if _is_project(cwd) and any(path.is_relative_to(cwd) and path not in self._added for path in missed):
             listing = Listing([str(cwd)])
             sizes = {Path(file): version[0] for file, version in listing.files.items()}
@@ -75,7 +85,18 @@ class Inputs:
             links = (each for each in map(Path, listing.withheld) if each.name[0] != "." and each.is_symlink() and self._may_add(each))
             targets = {each: cwd / each.resolve().relative_to(cwd.resolve()) for each in links if each.is_dir()}
             self._links = {link: target for link, target in targets.items() if target in self._added and link.parent in self._added}
-        return self._added | self._linked()
+            self._add_names({each.path for each in misses if each.is_listed} - self._added - self._linked())
+        return self._added | self._linked() | self._listed
+
+    def _add_names(self, listed: set[Path]) -> None:
+        """A call that has entered an unsent folder probably walks all of it."""
+        real = self._cwd.resolve()
+        inside = [path for path in sorted(listed) if self._cwd in path.parents and path.parent.resolve().is_relative_to(real)]
+        entered = [path for path in inside if path.parent != self._cwd and path.parent not in self._added and not path.is_symlink()]
+        below = itertools.islice((each for path in entered for each in path.rglob("*") if "__pycache__" not in each.parts), _MAX_NAMES)
+        for more in (inside, [*below]):
+            if len(self._listed) + len(more) < _MAX_NAMES:
+                self._listed.update(filter(_may_stand_in, more))
 
     def _linked(self) -> set[Path]:
         """The added paths as the links to folders show them."""
@@ -98,11 +119,11 @@ class Inputs:
                     yield path
 
     def place(
-        self, own_files: Mapping[str, Path], with_empty: bool = False, start: Path | None = None
+        self, own_files: Mapping[str, Path], may_repeat: bool = True, start: Path | None = None
     ) -> tuple[Layout, dict[str, Path], dict[str, str]]:
         """The layout, the files by their paths on the worker, and links to those that lie beside a module, with their targets.
 
-        `with_empty` adds the project's empty folders, into which calls probably write. That saves their repetition.
+        It has the project's empty folders, into which calls probably write, or all of them unless calls `may_repeat`.
         `start` is the folder in which the top of the script has started.
         """
         cwd, files = self._cwd, self.find()
@@ -123,7 +144,12 @@ class Inputs:
         outermost = [(str(path), place_of(path)) for path in sorted(roots) if roots.isdisjoint(path.parents)]
         translates = bool(self._files or self._outputs or self._added)
         beside = place_of(script) if script.is_relative_to(base) else _SCRIPT_FOLDER
-        made = [*self._folders_for_outputs(named), *filter(Path.is_dir, self._added), *(_empty_folders(cwd) if with_empty else ())]
+        made = [*self._folders_for_outputs(named), *filter(Path.is_dir, self._added), *_project_folders(cwd, may_repeat)]
+        listed = {*(each for each in (cwd, *(file.parent for file in files)) if each.is_relative_to(cwd)), *made} if translates else set()
+        unsent = {*self._listed, *(each for folder in filter(_is_project, listed) for each in _withheld_in(folder))}.difference(files, made)
+        stand_ins = {path: path.stat() for path in sorted(unsent) if path.is_file()}
+        made += [*filter(Path.is_dir, unsent), *{path.parent for path in stand_ins}]
+        self.names = sorted({*made, *stand_ins})
         names = sorted({Path(os.path.relpath(folder, cwd)).as_posix() for folder in made})
         layout = Layout(place_of(cwd), outermost, translates, f"{beside}/{os.path.basename(main or '-')}", self._outputs, names)
         is_searched = cwd in code or any(os.path.abspath(each) == str(cwd) for each in sys.path)
@@ -132,11 +158,17 @@ class Inputs:
             start=os.path.relpath(earlier[0] if earlier else cwd, cwd).replace(os.sep, "/"), modules=modules, umask=_umask()
         )
         linked = [(link.relative_to(cwd).as_posix(), os.path.relpath(target, link.parent)) for link, target in self._links.items()]
-        layout = layout._replace(links=sorted(linked))
+        details = [(Path(os.path.relpath(path, cwd)).as_posix(), each.st_size, each.st_mtime_ns) for path, each in stand_ins.items()]
+        # The sandbox takes the outermost ones that it has room for.
+        steps = {each for root in roots if root.is_dir() for each in (root, *root.parents) if each.is_relative_to(base)}
+        mounts = [(place_of(each), str(each)) for each in sorted(steps, key=lambda each: (len(each.parts), each)) if os.name == "posix"]
+        layout = layout._replace(links=sorted(linked), stand_ins=details, mounts=mounts[:32])
         sent = {*files, *own_files.values(), *made, *self._linked()}
         sent |= {each for folder in {path.parent for path in sent} for each in (folder, *folder.parents)}
         origin = _origin_of(cwd, base, [*code, base.parent], sent)
-        self.origin = origin._replace(places=[(f"{_SCRIPT_FOLDER}/", script), *origin.places], translates=translates)
+        self.origin = origin._replace(
+            places=[(f"{_SCRIPT_FOLDER}/", script), *origin.places], translates=translates, stand_ins=stand_ins.keys()
+        )
         return layout, {place_of(file): file for file in files}, {path: target for path, target in links.items() if path not in own_files}
 
     def _folders_for_outputs(self, named: list[Path]) -> list[Path]:
@@ -170,11 +202,33 @@ def _is_project(folder: Path) -> bool:
     return folder not in (folder.parent, home, *(home / name for name in ("Desktop", "Documents", "Downloads")))
 
 
-def _empty_folders(project: Path) -> Iterator[Path]:
-    for folder in _subfolders(project)[:_MAX_FOLDERS] if _is_project(project) and os.access(project, os.R_OK) else ():
-        with contextlib.suppress(OSError), os.scandir(folder) as entries:
-            if next(entries, None) is None:
+def _project_folders(project: Path, only_empty: bool) -> Iterator[Path]:
+    """An empty folder in place of a package would be imported."""
+    waiting = [project] if _is_project(project) else []
+    for folder in itertools.islice(waiting, _MAX_FOLDERS):
+        with contextlib.suppress(OSError):
+            if folder == project or not (only_empty or (folder / "__init__.py").exists() or is_cache(str(folder.parent), folder.name)):
+                waiting += _subfolders(folder)
                 yield folder
+            elif only_empty:
+                with os.scandir(folder) as entries:
+                    yield from [folder] * (next(entries, None) is None)
+
+
+def _withheld_in(folder: Path) -> Iterator[Path]:
+    """The hidden and secret-looking entries, and the caches."""
+    with contextlib.suppress(OSError):
+        for entry in list(os.scandir(folder)):
+            name = entry.name
+            is_withheld = name[0] == "." or is_secret_file(name) or (entry.is_dir() and is_cache(str(folder), name))
+            if is_withheld and name != "__pycache__" and not name.startswith(".corpgrid-") and _may_stand_in(folder / name):
+                yield folder / name
+
+
+def _may_stand_in(path: Path) -> bool:
+    with contextlib.suppress(OSError):
+        return path.is_dir() or (path.is_file() and path.stat().st_size <= _MAX_STAND_IN_BYTES)
+    return False
 
 
 def _entries(folder: Path) -> list[Path]:

@@ -17,11 +17,12 @@ from .._decode import decode, malformed
 from .._errors import RUN_MAIN_FIX, GridError, NotReproducibleError, OutputError, ResultError
 from .._options import Options
 from .._outcomes import Record
+from .._pickler import source_files
+from .._program.memos import is_memo
 from .._worker.files import digest_of
-from .._worker.messages import Outcome, Setup
-from .._worker.patterns import found_by, is_cache, literal_start
+from .._worker.messages import NEW_POOL, Outcome, Search, Setup
+from .._worker.patterns import found_by, has_wildcard, is_cache, literal_start
 from .local_disk import LocalDisk
-from .project import is_of_tool
 from .record import Miss, MissFinder, Origin, named, notes_on
 
 _MAX_ADVISED = 8
@@ -32,7 +33,7 @@ REPEAT = GridError("REPEAT", "The call has missed a file that the next job has."
 
 
 class _Report(NamedTuple):
-    searches: Sequence[tuple[str, int | None]] = ()
+    searches: Sequence[Search] = ()
     strays: Sequence[str] = ()
     discarded: Mapping[str, bytes] = {}
     advanced: Sequence[str] = ()
@@ -41,8 +42,9 @@ class _Report(NamedTuple):
 def _report_of(record: Record) -> _Report:
     with contextlib.suppress(TypeError, ValueError):
         report = _Report(*decode(record.report)) if record.report else _Report()
-        texts = [*(pattern for pattern, _ in report.searches), *report.strays, *report.discarded, *report.advanced]
-        has_counts = all(type(count) in (int, type(None)) for _, count in report.searches)
+        report = report._replace(searches=[Search(*each) for each in report.searches])
+        texts = [*(each.pattern for each in report.searches), *report.strays, *report.discarded, *report.advanced]
+        has_counts = all(type(each.matches) in (int, type(None)) for each in report.searches)
         if all(type(text) is str for text in texts) and has_counts and type(report.discarded) is dict:
             return report
     raise malformed("its report of files is invalid")
@@ -52,7 +54,7 @@ class MissedFiles:
     """For one job."""
 
     def __init__(
-        self, get: Callable[[str], Any], origin: Origin, options: Options, add: Callable[[set[Path]], frozenset[Path]] | None = None
+        self, get: Callable[[str], Any], origin: Origin, options: Options, add: Callable[[Sequence[Miss]], frozenset[Path]] | None = None
     ) -> None:
         """`get` reads a route of the job. `add` gives later jobs the files that it can, and returns these; None if no call may repeat."""
         self._get = get
@@ -72,15 +74,26 @@ class MissedFiles:
         self.needs_new_workers = False
         self._has_failed = False
         self._started_at = time.time()
-        self.lost = Setup().lost
+        self.advanced: set[str] = set()
+        """The variables that delivered calls have changed on their workers (history.py)."""
+        self.avoidance: str | None = None
+        """How the program could have kept these workers, if they are replaced although nothing has changed."""
+
+    @property
+    def lost(self) -> tuple[Sequence[str], str]:
+        return (sorted(itertools.filterfalse(is_memo, self.advanced)), self.avoidance) if self.avoidance else Setup().lost
 
     def next_results(self) -> None:
         """The records that were read so far may lack the shards of these."""
         self._records = None
 
-    def check(self, result: Mapping[str, Any], records: Sequence[Record], sent_at: float) -> list[GridError | None]:
+    def check(
+        self, result: Mapping[str, Any], records: Sequence[Record], sent_at: float, lacks_module: bool = False
+    ) -> list[GridError | None]:
         """For each call of a shard: `REPEAT`, the error that replaces its result, or None."""
         device = result.get("device")
+        if lacks_module and not self.needs_new_workers:
+            self.needs_new_workers, self.avoidance = True, "Import the modules that calls need before the first call."
         if not any(record.report for record in records):
             return [self._spoiled.get(device)] * len(records)
         try:
@@ -89,6 +102,7 @@ class MissedFiles:
             return [error] * len(records)
         discarded = {self._path_of(name): digest for report in reports for name, digest in report.discarded.items()}
         self._explained.update(discarded)
+        self._searched.clear()
         own = [[miss for miss in self._searched_for(report, sent_at) if not _has_stand_in(miss.path, discarded)] for report in reports]
         reported = {miss.path for misses in own for miss in misses}
         shared = [miss for miss in self._recorded(result, sent_at) if miss.path not in reported]
@@ -101,6 +115,10 @@ class MissedFiles:
                 self._spoiled[device] = verdict
             self.needs_new_workers |= verdict is REPEAT or bool(self._spoiled)
             verdicts.append(verdict)
+        if any(NEW_POOL in report.advanced for report in reports):
+            self.advanced.clear()
+        if not lacks_module and not any(verdict is REPEAT for verdict in verdicts):
+            self.advanced.update(name for report in reports for name in report.advanced if name != NEW_POOL)
         return verdicts
 
     def delivered(self, error: BaseException | None) -> None:
@@ -120,8 +138,8 @@ class MissedFiles:
     def _searched_for(self, report: _Report, sent_at: float) -> Iterator[Miss]:
         """It looks only in and beside the project and at the hidden files of the home, because the device chose the patterns."""
         cwd = self._options.cwd
-        for pattern, count in report.searches:
-            with contextlib.suppress(OSError, ValueError):
+        for pattern, count, is_own, has_hidden in report.searches:
+            with contextlib.suppress(OSError, ValueError, NotImplementedError):
                 home = Path(os.path.expanduser("~")) if pattern.startswith("~/.") else None
                 if home and is_cache(str(home), pattern[2:]):
                     continue
@@ -134,18 +152,20 @@ class MissedFiles:
                     continue
                 if start != pattern:
                     self._searched.add((folder, "/" in pattern[len(start) + 1 :]))
-                found = [*map(Path, itertools.islice(found_by(os.path.join(glob.escape(str(cwd)), pattern)), _MAX_MATCHES))]
+                found = [*map(Path, itertools.islice(found_by(os.path.join(glob.escape(str(cwd)), pattern), has_hidden), _MAX_MATCHES))]
                 # Another process may have sent the files of a detached map.
                 for path in found if count is None or len(found) > count else ():
-                    is_unlisted = pattern.endswith("/.*") and (is_of_tool(path.name) or self._disk.is_private(path))
-                    if not is_unlisted and (is_absolute or path not in self._origin.sent) and self._is_missed(path, sent_at):
-                        yield Miss(path, "absolute" if is_absolute else "relative", self._disk.is_private(path))
+                    is_listed = has_wildcard(pattern)
+                    is_known = (path in self._origin.sent and not is_absolute) or (is_listed and path in self._origin.stand_ins)
+                    if not is_known and self._is_missed(path, sent_at, is_own):
+                        yield Miss(path, "absolute" if is_absolute else "relative", self._disk.is_private(path), is_listed)
 
-    def _is_missed(self, path: Path, sent_at: float) -> bool:
+    def _is_missed(self, path: Path, sent_at: float, counts_caches: bool) -> bool:
         """A file that is newer than the call would have been missing in a pool too."""
-        cwd = self._options.cwd
-        is_ignored = path.is_relative_to(cwd) and is_cache(str(cwd), path.relative_to(cwd).as_posix())
-        return _is_older(path, sent_at) and not is_ignored
+        cwd, prefix = self._options.cwd, Path(sys.prefix)
+        if not (counts_caches or path in self._origin.stand_ins) and path.is_relative_to(cwd):
+            return _is_older(path, sent_at) and not is_cache(str(cwd), path.relative_to(cwd).as_posix())
+        return _is_older(path, sent_at) and not (prefix in path.parents and cwd in prefix.parents)
 
     def _recorded(self, result: Mapping[str, Any], sent_at: float) -> list[Miss]:
         """What libraries and subprocesses have missed in a shard."""
@@ -165,24 +185,25 @@ class MissedFiles:
         """As for `corpgrid run`, the machine's software and the hidden files of the home do not count."""
         for miss in MissFinder(self._origin).new_misses({"observations": observations}, sent_at) if observations else ():
             path = miss.path
-            is_listed = miss.how in ("companion", "listed")
-            is_searched = is_listed and any(path.parent == top or (deep and path.is_relative_to(top)) for top, deep in self._searched)
+            is_searched = miss.is_listed and any(path.parent == top or (deep and path.is_relative_to(top)) for top, deep in self._searched)
             is_setting = miss.how == "system" or (miss.how == "home" and "/." in path.as_posix())
-            with contextlib.suppress(OSError):
-                if not (is_searched or is_setting or path in self._explained) and self._is_missed(path, sent_at):
-                    yield miss
+            # A traceback looks for the source files of the functions that have travelled by value.
+            is_explained = not miss.is_listed and (path in self._explained or str(path) in source_files)
+            if not (is_searched or is_setting or is_explained) and self._is_missed(path, sent_at, miss.is_listed):
+                yield miss
 
     def _judge(self, misses: list[Miss], report: _Report) -> GridError | None:
         cwd, origin, strays = self._options.cwd, self._origin, report.strays
         # Until the workers have files, an absolute path of the project stays as it is, and leads elsewhere.
         moved = [name for name in strays if os.path.isabs(name) and Path(name).is_relative_to(cwd) and not origin.translates]
         if self._add is not None and (misses or moved):
-            added = self._add({miss.path for miss in misses} | ({cwd} if moved else set()))
-            if (moved and added) or any(each.path in added and not (each.path in origin.sent and origin.translates) for each in misses):
-                self._note_loss(misses, report.advanced)
+            added = self._add([*misses, *[Miss(cwd, "absolute", False)] * bool(moved)])
+            new = [each for each in misses if each.path in added and not (each.path in origin.sent and origin.translates)]
+            if (moved and added) or any(each.path not in origin.stand_ins for each in new):
+                self._note_loss(misses)
                 return REPEAT
         # If a call has created a file that this machine has, its delivery decides.
-        if misses := [miss for miss in misses if miss.how != "created"]:
+        if misses := [miss for miss in misses if miss.how not in ("created", "unsure")]:
             return self._error_for(misses)
         if strays:
             message = "A call has deleted a file or a folder, or written outside the working directory"
@@ -191,11 +212,10 @@ class MissedFiles:
             return OutputError("OUTPUT_REFUSED", message, fix=fix)
         return None
 
-    def _note_loss(self, misses: list[Miss], advanced: Sequence[str]) -> None:
+    def _note_loss(self, misses: list[Miss]) -> None:
         """After a change of a file, calls are due the result of a new pool, so only older files count."""
-        with contextlib.suppress(OSError):
-            if advanced and not self.needs_new_workers and (old := [each for each in misses if _is_older(each.path, self._started_at)]):
-                self.lost = [*advanced], str(self._error_for(old).fix)
+        if not self.needs_new_workers and (old := [each for each in misses if _is_older(each.path, self._started_at)]):
+            self.avoidance = self._error_for(old).fix
 
     def _error_for(self, misses: list[Miss]) -> GridError:
         names = {miss: Path(os.path.relpath(miss.path, self._options.cwd)).as_posix() for miss in misses}
@@ -211,8 +231,10 @@ class MissedFiles:
 
 
 def _is_older(path: Path, moment: float) -> bool:
-    status = path.stat()
-    return min(status.st_mtime, status.st_ctime) <= moment
+    with contextlib.suppress(OSError):
+        status = path.stat()
+        return min(status.st_mtime, status.st_ctime) <= moment
+    return False
 
 
 def _has_stand_in(path: Path, discarded: Mapping[Path, bytes]) -> bool:

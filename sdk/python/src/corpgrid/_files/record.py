@@ -12,6 +12,7 @@ from pathlib import Path
 from typing import Any, Literal, NamedTuple
 
 from .._file_patterns import shared_pattern
+from .._worker.patterns import is_cache
 from .local_disk import LocalDisk
 
 MIRROR = "corpgrid-files"
@@ -31,14 +32,18 @@ class Origin(NamedTuple):
     sent: Set[Path] = frozenset()
     """Files and folders."""
     translates: bool = False
+    stand_ins: Set[Path] = frozenset()
+    """The files of which workers have only the name."""
 
 
 class Miss(NamedTuple):
     path: Path
-    how: Literal["relative", "absolute", "home", "system", "created", "companion", "listed"]
+    how: Literal["relative", "absolute", "home", "system", "created", "companion", "listed", "unsure"]
     """By which path the program looked for it, that it then created it, or that it listed its folder. A companion has the stem of a file
-    that the program had."""
+    that the program had. `unsure` is for the source files and hidden entries of a listed folder, which few listings are about."""
     is_private: bool
+    is_listed: bool = False
+    """Its name may be all that the program needs."""
 
 
 def named(names: Iterable[str]) -> str:
@@ -60,15 +65,21 @@ class MissFinder:
         uses_git = any(each["kind"] == "started" and each["subject"].rpartition("/")[2] == "git" for each in record["observations"])
         folders = [each["subject"] for each in record["observations"] if each["kind"] == "made"]
         made = tuple(f"{folder}/" for folder in folders if not self._holds_project(folder))
+        listed = {each["subject"] for each in record["observations"] if each["kind"] == "listed"}
         misses: list[Miss] = []
         for each in record["observations"]:
             kind = each["kind"]
             subject = each["subject"]
-            if kind not in ("missing", "created", "listed") or (kind, subject) in self._examined or (_GIT.search(subject) and not uses_git):
+            # Only a walk from above shows that the program needs the content of a cache.
+            is_walked = kind == "listed" and subject.rpartition("/")[0] in listed
+            is_of_tool = (_GIT.search(subject) and not uses_git) or shared_pattern("toolCache").search(
+                f"{subject}/".removeprefix(f"{MIRROR}/")
+            )
+            if kind not in ("missing", "created", "listed") or (kind, subject) in self._examined or (is_of_tool and not is_walked):
                 continue
             self._examined.add((kind, subject))
             with contextlib.suppress(OSError, ValueError):
-                found = self._unlisted(subject, each["detail"], present) if kind == "listed" else self._existing(subject)
+                found = self._unlisted(subject, each["detail"], present, is_walked) if kind == "listed" else self._existing(subject)
                 is_own = kind == "created" or (kind == "missing" and not each["failed"] and f"{subject}/".startswith(made))
                 for miss in [miss._replace(how="created") for miss in found] if is_own else found:
                     status = miss.path.stat()
@@ -96,23 +107,26 @@ class MissFinder:
     def _existing(self, subject: str) -> list[Miss]:
         if re.search(r"//|(^|/)\.\.(/|$)", subject) or (os.name == "nt" and re.search(r"[\\:]", subject)):
             return []
-        is_cache = shared_pattern("toolCache").search(f"{subject}/".removeprefix(f"{MIRROR}/"))
-        if subject.endswith("pyvenv.cfg") or is_cache or shared_pattern("machineState").search(subject):
+        if subject.endswith("pyvenv.cfg") or shared_pattern("machineState").search(subject):
             return []
         return [miss for miss in self._candidates(subject) if self._disk.find(miss.path)][:1]
 
-    def _unlisted(self, subject: str, count: str, present: set[str]) -> Iterator[Miss]:
+    def _unlisted(self, subject: str, count: str, present: set[str], is_walked: bool) -> Iterator[Miss]:
         """Of a large folder the record has only the `count` of its entries."""
         start = "" if subject == "." else f"{subject}/"
         for folder, *_ in [] if subject.startswith(("/", "~")) else self._existing(subject):
             if subject == "." and self._origin.project.is_relative_to(folder):  # The worker's own folder has only modules.
                 continue
-            entries = {each for each in folder.iterdir() if not each.name.startswith(".") and each.name != "__pycache__"}
-            had = {each for each in entries if start + each.name in present or each in self._origin.sent}
+            project = self._origin.project
+            if not is_walked and folder.is_relative_to(project) and is_cache(str(project), folder.relative_to(project).as_posix()):
+                continue
+            entries = {each for each in folder.iterdir() if each.name != "__pycache__"}
+            had = {each for each in entries if start + each.name in present or each in self._origin.sent or each in self._origin.stand_ins}
             stems = {each.name.partition(".")[0] for each in had if each.suffix != ".py"}
-            for each in [] if count and (int(count) >= len(entries) or not had) else sorted(entries - had):
-                if each.suffix not in (".py", ".ipynb") and self._disk.find(each):
-                    yield Miss(each, "companion" if each.name.partition(".")[0] in stems else "listed", False)
+            is_complete = count and (int(count) >= sum(each.name[0] != "." for each in entries) or not had)
+            for each in filter(self._disk.find, [] if is_complete else sorted(entries - had)):
+                is_unsure = each.suffix in (".py", ".ipynb") or each.name[0] == "."
+                yield Miss(each, "unsure" if is_unsure else "companion" if each.name.partition(".")[0] in stems else "listed", False, True)
 
     def _may_matter(self, miss: Miss) -> bool:
         path = miss.path

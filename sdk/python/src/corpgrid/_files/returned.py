@@ -28,25 +28,32 @@ def link_digest(target: bytes) -> bytes:
 
 class ReturnedFiles:
     def __init__(self, project: Path) -> None:
-        self._name = f"python-outputs/{_key_of(project).hex()}"
+        self._project = project
+
+    @functools.cached_property
+    def _lists(self) -> list[Path]:
+        """By the project's inode, which survives a renaming, and by its path, because some file systems change their inodes."""
+        return [cache_file(f"python-outputs/{name}") for name in (self._project.stat().st_ino, _key_of(self._project).hex())]
 
     @functools.cached_property
     def _digests(self) -> dict[bytes, bytes]:
         with contextlib.suppress(OSError, RuntimeError):
-            data = cache_file(self._name).read_bytes()
+            data = b"".join(each.read_bytes() for each in self._lists if each.exists())
             return {data[at : at + 16]: data[at + 16 : at + _ENTRY_BYTES] for at in range(0, len(data), _ENTRY_BYTES)}
         return {}
 
     def has(self, path: Path) -> bool:
-        with contextlib.suppress(OSError):
-            return (known := self._digests.get(_key_of(path))) is not None and _digest_of(path).startswith(known)
+        with contextlib.suppress(OSError, ValueError):
+            known = self._digests.get(_key_of(path.relative_to(self._project)))
+            return known is not None and _digest_of(path).startswith(known)
         return False
 
     def add(self, path: Path, digest: bytes) -> None:
-        if self._digests.get(key := _key_of(path)) != digest[:16]:
+        if self._digests.get(key := _key_of(path.relative_to(self._project))) != digest[:16]:
             self._digests[key] = digest[:16]
             # Without the entry, a later run only refuses to replace the file.
             with contextlib.suppress(OSError, RuntimeError):
-                cache_file(self._name).parent.mkdir(mode=0o700, parents=True, exist_ok=True)
-                with cache_file(self._name).open("ab") as file:
-                    file.write(key + digest[:16])
+                for each in self._lists:
+                    each.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
+                    with each.open("ab") as file:
+                        file.write(key + digest[:16])

@@ -22,6 +22,7 @@ class Fingerprint:
         self.id = id(value)
         self.is_data = True
         """It holds no generator of random numbers, and no object that counts by its address other than classes, functions and modules."""
+        self.size = 0
         self._hash = hashlib.sha256()
         self._identified: list[Callable[[], object]] = []
         """The objects that count by their address, which another object can get once they are freed."""
@@ -35,6 +36,7 @@ class Fingerprint:
 
     def write(self, data: Any) -> None:
         data = data if type(data) is bytes else pickle.PickleBuffer(data).raw()
+        self.size += len(data)
         # A checksum of a large array takes a fraction of the time.
         self._hash.update(data if len(data) < 2**20 else b"%d %d" % (len(data), zlib.crc32(data)))
 

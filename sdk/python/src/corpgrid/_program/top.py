@@ -17,7 +17,7 @@ from typing import Any
 from .._worker.language import is_lazy
 from .._worker.libraries import read_libraries
 from .._worker.messages import TopSource
-from .._worker.module_values import ATOMS, is_user_file
+from .._worker.module_values import ATOMS, is_user_file, namespace_of
 from .._worker.sources import sources_of
 from .fingerprint import Fingerprint
 from .imports import Imported, records
@@ -29,6 +29,7 @@ _top: "Top | None" = None
 _take_late: Callable[[], None] | None = None
 """For a guard that could not be observed."""
 _is_excluded = False
+_MAX_COPY = 16 * 2**20
 _DEVICE = re.compile(r"(cpu|cuda|gpu|mps|xpu)(:\d+)?")
 
 
@@ -38,6 +39,7 @@ class Top:
         self.source = source
         self.folder = folder
         """In which the script has started."""
+        self._unshared = _unshared_in(vars(script.module))
         self.script = script.take_baseline()
         self.libraries = read_libraries() if later is None else {}
         self._is_exact = later is None
@@ -65,13 +67,25 @@ class Top:
     def is_data(self, name: str, value: object) -> bool:
         """Whether workers take the client's value of an unchanged global, because their run of the top may give another, as a clock does.
 
-        They keep their own devices, generators and libraries' objects, and what they import from the user's modules.
+        They keep their own devices, what they import from the user's modules, and the objects that are large or that a library holds.
         """
         known = self.script.baseline.get((name,))
-        if not (known and known.is_data) or name.startswith("__") or callable(value) or isinstance(value, types.ModuleType):
+        is_code = isinstance(value, type | types.ModuleType) or (callable(value) and hasattr(value, "__qualname__"))
+        if not known or is_code or name.startswith("__") or not ((known.is_data and not callable(value)) or self._is_copyable(name)):
             return False
         is_imported = any(vars(record.module).get(name, self) is value for record in self._modules)
         return self.sendable.get(name, True) and not (is_imported or _is_device(value))
+
+    def _is_copyable(self, name: str) -> bool:
+        """Whether it is a small object for the CPU that nothing but the script refers to, so that a copy can take its place."""
+        if name not in self.sendable:
+            namespace = vars(self.script.module)
+            sources = sources_of(name, self.source.text, lambda each: not issubclass(type(namespace.get(each)), types.ModuleType))
+            has_device = any(_is_device(each[1:] if each[0] == "'" else namespace.get(each)) for each in sources)
+            return (
+                name in self._unshared and not has_device and (self._deep.get(name) or Fingerprint(namespace[name], True)).size < _MAX_COPY
+            )
+        return self.sendable[name]
 
     def decides_device(self, name: str) -> bool:
         """As `USE_CUDA` does, which must then be the worker's too."""
@@ -102,6 +116,19 @@ class Top:
     def seems_unchanged(self, name: str, value: object) -> bool:
         """Apart from the inside of libraries' objects."""
         return not self.script.is_changed((name,), Fingerprint(value))
+
+
+def _unshared_in(namespace: dict[str, Any]) -> set[str]:
+    """The globals whose objects have no other reference, apart from those in their own attributes, as the views of a graph have."""
+    probe = {"": object()}
+    found = set()
+    for name in [each for each in namespace if type(namespace[each]) not in ATOMS]:
+        others = sys.getrefcount(namespace[name]) - sys.getrefcount(probe[""])
+        if others and not issubclass(type(namespace[name]), type | types.FunctionType | types.ModuleType):
+            parts = [namespace_of(each) for each in list(namespace_of(namespace[name]).values())]
+            others -= sum(each is namespace[name] for part in parts for each in list(part.values()))
+        found.update([name] * (others == 0))
+    return found
 
 
 def _is_device(value: object) -> bool:

@@ -11,12 +11,13 @@ import struct
 import sys
 from pathlib import Path
 
-from . import script, script_state
+from . import history, script, script_state
 from .background import watch_thread_pools
 from .calls import Runner, Shard
 from .files import WorkFolder
 from .messages import CALLS_VARIABLE, INITIALIZER_FILE, RESTART_ITEM, SETUP_FILE, TIMES_FILE, Setup
 from .output import Output
+from .processes import WORKER_VARIABLE
 from .restart import Processes
 from .times import set_times
 
@@ -57,11 +58,12 @@ def main(result_limit: str, results: str) -> None:
     # The sandbox recognizes the listing of an import only if this process has made the folder's finder.
     for name in (top, os.getcwd()):
         sys.path_importer_cache.pop(name, None)
-    os.environ["STUB_WORKER_PID"] = str(os.getpid())
+    os.environ[WORKER_VARIABLE] = str(os.getpid())
     faulthandler.enable()
     runner = Runner(int(result_limit), results == "pickle", folder, output, setup, initializer, int(os.environ.get(CALLS_VARIABLE, 0)))
     if unfinished is not None:
         runner.lost = (), ""  # The program has changed something, so the call is due the result of a new pool.
+        history.note_restart()
         folder.discard_writes()
         serve(unfinished)
         del unfinished

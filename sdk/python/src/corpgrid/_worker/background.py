@@ -3,17 +3,27 @@
 import concurrent.futures
 import contextlib
 import functools
+import multiprocessing
+import os
 import subprocess
+import sys
 import threading
-from collections.abc import Iterator
+import time
+from collections.abc import Collection, Iterator
 from typing import Any
 
-from .._errors import NotReproducibleError
+from .._errors import NotReproducibleError, OutputError
+from .processes import Process, is_fed, is_server, is_working, left_processes, open_files
 from .withheld import is_own_caller, is_own_name
 
 _SECONDS = 10
 _tasks: set[concurrent.futures.Future[Any]] = set()
 """The unfinished ones that the program has given to its thread pools."""
+STARTS = ("os.system", "subprocess.Popen", "os.fork", "os.forkpty", "os.posix_spawn")
+has_started = False
+"""An audit event of `STARTS` has occurred since the last call's end."""
+_servers: dict[int, Process] = {}
+"""The processes that earlier calls, the initializer or the top have left."""
 
 
 def watch_thread_pools() -> None:
@@ -31,8 +41,38 @@ def watch_thread_pools() -> None:
 
 
 def _dropped_processes() -> list[Any]:
-    """The running ones whose `Popen` nothing refers to any longer. One that the program keeps may serve later calls."""
-    return [*(vars(subprocess)["_active"] or ())]
+    """The running ones whose `Popen` nothing refers to any longer. Unlike `left_processes`, every system shows these."""
+    return [*(vars(subprocess)["_active"] or ())] if sys.platform != "linux" else []
+
+
+def _await_processes() -> None:
+    """Until each new one has ended, or waits for requests. A shell that only waits for a server counts as one."""
+    end, pause = time.monotonic() + _SECONDS, 0.001
+    daemons = {each.pid for each in multiprocessing.active_children() if each.daemon}
+    while True:
+        now = left_processes()
+        new = [pid for pid in now if pid not in _servers and pid not in daemons]
+        waiting = {each.parent for each in now.values()}
+        busy = [pid for pid in new if is_working(pid, now[pid]) or not (pid in waiting or is_server(pid, now))]
+        if not busy or time.monotonic() > end:
+            break
+        time.sleep(pause := min(2 * pause, 0.05))
+    _servers.clear()
+    _servers.update(now)
+    if busy:
+        raise _outlives(f"The process {now[busy[0]].command!r:.200}", "Wait for it in the call, or start a server in the initializer.")
+
+
+def written_by_servers(files: Collection[str]) -> set[str]:
+    """Those that must stay, because a process still has them open. Raises if it may complete one only at the end of its input."""
+    found: set[str] = set()
+    for pid, process in _servers.items() if files else ():
+        written = {number: target for number, target, mode in open_files(pid) if mode != os.O_RDONLY and target in files}
+        if {*written.values()} - {written.get(2)} and is_fed(pid):
+            message = f"The process {process.command!r:.200} keeps a file open until its input ends, so that file would be incomplete."
+            raise OutputError("OUTPUT_REFUSED", message, fix="Close its input and wait for it in each call.")
+        found.update(written.values())
+    return found
 
 
 def _outlives(work: str, fix: str) -> NotReproducibleError:
@@ -42,6 +82,8 @@ def _outlives(work: str, fix: str) -> NotReproducibleError:
 @contextlib.contextmanager
 def awaiting_background() -> Iterator[None]:
     threads, tasks, processes = threading.enumerate(), _tasks.copy(), _dropped_processes()
+    if has_started:
+        _servers.update(left_processes())
     yield
     for thread in set(threading.enumerate()).difference(threads):
         code = getattr(thread, "_target", None) or getattr(thread, "function", type(thread))
@@ -58,3 +100,5 @@ def awaiting_background() -> Iterator[None]:
             raise _outlives(
                 f"The process {process.args!r:.200}", "Wait for it in the call, or keep a server's Popen in a global."
             ) from None
+    if has_started or any(each.pid not in _servers for each in multiprocessing.active_children()):
+        _await_processes()

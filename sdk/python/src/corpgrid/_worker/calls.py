@@ -12,8 +12,7 @@ from pathlib import Path
 from typing import Any
 
 from .._errors import GridError
-from . import history, kept, script, script_state
-from .background import awaiting_background
+from . import background, history, kept, script, script_state
 from .encode import OversizeError, encode, named_classes
 from .files import WorkFolder
 from .hints import add_hint
@@ -79,8 +78,6 @@ class Runner:
         self._max_calls = max_calls
         self._calls = 0
         self.lost = setup.lost
-        self._advanced: list[str] = []
-        """What the calls of earlier shards have changed in the only worker of a job."""
         self._scan_seconds = 0.0
         self._failed_start: Ending | None = None
         self._last: tuple[Pickled, Any] | None = None
@@ -119,8 +116,6 @@ class Runner:
 
     def run(self, shard: Shard, mark: Callable[[int], object]) -> bool:
         """Returns False if a new process must run the rest."""
-        if self._setup.is_only_worker:
-            self._advanced = [*self.lost[0], *history.advanced()]
         begin = last = time.perf_counter()
         for item in range(shard.finished, len(shard.calls)):
             call = shard.calls[item]
@@ -142,14 +137,21 @@ class Runner:
             size = len(shard.records) + shard.kept_bytes + len(payload)
             is_last = item + 1 == len(shard.calls) or (not shard.is_whole and (now - begin > BATCH_SECONDS or size > BATCH_BYTES))
             # Compiled code may have written a file. With many files and short calls, only the last call of a batch looks for it.
-            scans = is_last or bool(self._folder.written) or (has_waited and self._scan_seconds < max(0.002, now - last))
-            self._finish(shard, outcome, payload, now - last, scans, has_waited)
+            scans = (
+                is_last
+                or bool(self._folder.written)
+                or background.has_started
+                or (has_waited and self._scan_seconds < max(0.002, now - last))
+            )
+            self._finish(shard, outcome, payload, now - last, scans, has_waited, history.take_advanced() if is_last else [])
             shard.finished, last = item + 1, time.perf_counter()
             if is_last or (not shard.is_whole and len(shard.records) > BATCH_BYTES):
                 break
         return True
 
-    def _finish(self, shard: Shard, outcome: Outcome, payload: bytes | bytearray, seconds: float, scans: bool, has_waited: bool) -> None:
+    def _finish(
+        self, shard: Shard, outcome: Outcome, payload: bytes | bytearray, seconds: float, scans: bool, has_waited: bool, advanced: list[str]
+    ) -> None:
         """Records the call, and what it has left."""
         start = time.perf_counter()
         searches = self._folder.take_searches(counts=shard.is_whole)
@@ -170,9 +172,9 @@ class Runner:
         shard.add(outcome, seconds, payload)
         if outputs and outputs[0]:
             shard.add(Outcome.FILES, 0, encode(outputs, sys.maxsize))
-        if any(report := ([*self._folder.take_exclusive(), *searches], *self._folder.take_changes())) or has_waited:
+        if any(report := ([*map(tuple, self._folder.take_exclusive() + searches)], *self._folder.take_changes(), advanced)) or has_waited:
             shard.has_report = True
-            shard.add(Outcome.REPORT, 0, encode((*report, self._advanced), sys.maxsize))
+            shard.add(Outcome.REPORT, 0, encode(report, sys.maxsize))
         if printed:
             shard.add(Outcome.PRINTED, 0, encode(printed, sys.maxsize))
 
@@ -200,10 +202,12 @@ class Runner:
                     in_function, in_arguments = ((), ()) if inputs is None else self._results_of(inputs, files)
                     target = self._function(function, files, in_function)
                     args, kwargs = to_worker(load(arguments, files, in_arguments))
-                if modules != len(sys.modules) and not written:
-                    self._folder.discard_imports_writes()
+                if modules != len(sys.modules):
+                    history.note_modules()
+                    if not written:
+                        self._folder.discard_imports_writes()
                 try:
-                    with deadline(time_limit) if time_limit else contextlib.nullcontext(), awaiting_background():
+                    with deadline(time_limit) if time_limit else contextlib.nullcontext(), background.awaiting_background():
                         forget_refusals()
                         value = awaited(target(*args, **kwargs))
                         raise_if_caught()

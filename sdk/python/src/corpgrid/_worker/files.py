@@ -6,12 +6,12 @@ The record of the sandbox lacks the patterns of searches, does not say which cal
 import contextlib
 import functools
 import gc
+import genericpath
 import glob
 import hashlib
 import io
 import os
 import pathlib
-import re
 import shutil
 import stat
 import sys
@@ -23,12 +23,12 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from typing import Any
 
 from .._errors import OutputError
-from . import paths
+from . import background, paths
 from .encode import OversizeError
-from .messages import CONTINUED, Layout
-from .patterns import found_by, is_cache, literal_start, matches
-from .scan import FOLDER, Version, mode_of, scan, unrecorded
-from .system import descriptors_of, remove_unless_open
+from .messages import CONTINUED, Layout, Search
+from .patterns import found_by, has_wildcard, is_cache, literal_start, matches
+from .scan import FOLDER, Version, exists_unrecorded, mode_of, mount_points, scan, unrecorded
+from .system import descriptors_of, make_stand_in, remove_unless_open
 from .withheld import is_own_caller
 
 _MAX_STRAYS = 20
@@ -37,8 +37,6 @@ _NEW_PATHS = {"os.mkdir": 0, "os.rename": 1, "os.link": 1, "os.symlink": 1}
 """Audit events, each with the place of the path that it creates among its arguments."""
 _CHANGES = ("os.remove", "os.rmdir", "os.chmod", "os.rename")
 """Those whose first argument must exist."""
-_STRICT_MKDIR = re.compile(r"\bmkdir\b(?![^;&|]*[\s'](-\w*p|--parents))")
-"""In a command, or in the list of its arguments."""
 _STANDARD = ("corpgrid", *sys.stdlib_module_names - {"importlib", "tempfile", "threading", "traceback", "linecache"})
 """The modules that use a path because their caller has named it."""
 
@@ -106,8 +104,14 @@ def _import_own_modules(modules: Sequence[str], folder: str) -> None:
 class WorkFolder:
     def __init__(self, layout: Layout) -> None:
         self._top = os.getcwd()
-        self._cwd = os.path.normpath(os.path.join(self._top, layout.cwd))
-        self.script = os.path.normpath(os.path.join(self._top, layout.script))
+        for place, target in layout.mounts:
+            with contextlib.suppress(OSError):
+                if exists_unrecorded(target) and exists_unrecorded(place) and os.path.samefile(place, target):
+                    paths.mounts.setdefault(os.path.abspath(place), target)
+        mount_points.update(paths.mounts, paths.mounts.values())
+        self._folders = (*paths.mounts.values(), self._top)
+        self._cwd = os.environ["PWD"] = paths.visible(os.path.abspath(layout.cwd))
+        self.script = paths.visible(os.path.abspath(layout.script))
         self.patterns = layout.outputs
         os.umask(layout.umask)
         self._umask = layout.umask
@@ -120,6 +124,11 @@ class WorkFolder:
                 os.symlink(target, os.path.join(self._cwd, name), target_is_directory=True)
         if layout.modules is not None:
             _import_own_modules(layout.modules, self._cwd)
+        self._stand_ins: set[str] = set()
+        for name, *details in layout.stand_ins:
+            with contextlib.suppress(FileExistsError):
+                make_stand_in(path := os.path.normpath(os.path.join(self._cwd, name)), *details)
+                self._stand_ins.add(path)
         paths.roots[:] = [(client, os.path.normpath(os.path.join(self._top, place))) for client, place in layout.roots]
         paths.translates = layout.translates
         self._home = _own_home()
@@ -127,13 +136,13 @@ class WorkFolder:
         """For each path that the call has opened, whether it first did so without truncating the file."""
         self.written: set[str] = set()
         """The paths that Python code has opened for writing since the last scan."""
-        self._searches: dict[str, None] = {}
+        self._searches: dict[str, tuple[bool, bool] | None] = {}
+        """By pattern, with the last fields of its `Search`."""
         self._checked: set[str] = set()
         """The paths that the program has looked for without writing to them, and has not found."""
         self._appended: set[str] = set()
         self._exclusive: list[str] = []
         """The folders that it has made with a call that fails if they exist."""
-        self._runs_mkdir = False
         self._private: set[str] = set()
         """The files that it has made under names of its own in places that no scan covers."""
         self._writers: list[Any] = []
@@ -230,8 +239,8 @@ class WorkFolder:
                 if event == "os.chmod" and is_own_caller("os", "pathlib", "corpgrid") and os.path.isdir(args[0]):
                     self._modes[os.path.abspath(os.fsdecode(args[0]))] = 0
                 self._note_write(os.fsdecode(args[_NEW_PATHS.get(event, 0)]), is_new=event in _NEW_PATHS)
-        elif event in ("os.system", "subprocess.Popen"):
-            self._runs_mkdir |= bool(_STRICT_MKDIR.search(str(args[:2])))
+        elif event in background.STARTS:
+            background.has_started = True
         elif event == "open":
             with contextlib.suppress(OSError, TypeError):  # A descriptor has no path.
                 given = os.fsdecode(args[0])
@@ -241,19 +250,33 @@ class WorkFolder:
                 if path.startswith(self._own) or path.endswith(".pyc") or args[2] & getattr(os, "O_DIRECTORY", 0):
                     return
                 keeps = self._keeps_content.setdefault(path, not args[2] & (os.O_TRUNC | os.O_EXCL))
+                if path in self._stand_ins:
+                    self._open_stand_in(path, args[2])
+                    keeps = keeps and path not in self._stand_ins
                 if args[2] & _WRITES:
                     self._note_write(given)
                     self._appended.update([path] if args[2] & os.O_APPEND and not args[2] & os.O_RDWR else [])
                     if keeps and path in self._sent and (name := self._name_of(path)) not in self._digests:
                         self._digests[name] = digest_of(path)
                 # A traceback looks for the client's source files.
-                is_source = path.endswith(".py") and not path.startswith(self._top)
+                is_source = path.endswith(".py") and not self._is_inside(path)
                 if keeps and path not in self._known and not is_source and not os.access(path, os.F_OK):
                     self._note_missing(given, is_check=not args[2] & _WRITES)
 
+    def _open_stand_in(self, path: str, flags: int) -> None:
+        if flags & os.O_TRUNC and sys.platform != "win32":
+            self._stand_ins.remove(path)
+            os.chmod(path, mode := 0o666 & ~self._umask)
+            self._known[path] = *self._known[path][:2], stat.S_IFREG | mode
+        elif not flags & os.O_EXCL:
+            self._note_missing(path)
+
+    def _is_inside(self, path: str) -> bool:
+        return any(f"{path}{os.sep}".startswith(os.path.join(each, "")) for each in self._folders)
+
     def _is_private(self, path: str) -> bool:
         """Whether it is a hidden file of the home that is no cache, or lies directly in the temporary folder."""
-        if not (self._home and path.startswith(f"{self._home}/.")):
+        if not (self._home and path.startswith(f"{self._home}/.")) or self._is_inside(path):
             return False
         return os.path.dirname(path) == paths.temporary if path.startswith(self._own) else not self._is_cache(path)
 
@@ -300,15 +323,16 @@ class WorkFolder:
         folders = {path for path in changed if path.endswith(os.sep) and self._is_output_folder(path)}
         details = self._details_of({path: changed[path] for path in found | folders})
         modes = self._take_modes() if is_whole else {}
-        if self._runs_mkdir:
-            self._exclusive += [glob.escape(self._name_of(path)) for path in self._folders_of(changed) - self._modes.keys()]
+        if background.has_started:
+            made = self._folders_of(changed) - self._modes.keys() - self.written
+            self._exclusive += [glob.escape(self._name_of(path)) for path in made]
         self._known.update(changed)
         updated = [self._name_of(path) for path in found if self._keeps_content.get(path)]
         is_small = sum(changed[path][1] - self._continued.get(path, 0) for path in found) <= limit
         contents = {self._name_of(path): self._content_of(path) for path in sorted(found) if is_small}
         kept = next(filter(None, map(paths.worker_path_in, contents.values())), None)
         # What is still written to a removed file would be lost.
-        for path in (removed := remove_unless_open(found - self._sent)):
+        for path in (removed := remove_unless_open(found - self._sent - background.written_by_servers(found))):
             del self._known[path]
             self._known[os.path.join(os.path.dirname(path), "")] = FOLDER
         for each in (self._keeps_content, self.written, self._private, self._checked, self._appended):
@@ -377,19 +401,24 @@ class WorkFolder:
         return is_wanted and not os.path.isabs(name) and "/." not in f"/{name}" and not self._is_cache(path)
 
     def _is_cache(self, path: str) -> bool:
-        folder = next(each for each in (self._cwd, self._top, self._home or "") if path.startswith(os.path.join(each, "")))
+        folder = next(each for each in (self._cwd, *self._folders, self._home or "/", "/") if path.startswith(os.path.join(each, "")))
         return is_cache(folder, os.path.relpath(path, folder).replace(os.sep, "/"))
 
-    def take_searches(self, counts: bool) -> list[tuple[str, int | None]]:
+    def take_searches(self, counts: bool) -> list[Search]:
         """Call it before the outputs are removed. A folder that the call has made was not missed."""
-        searches, self._searches = self._searches, {}
-        whole = [(each, os.path.join(glob.escape(self._cwd), each)) for each in searches]
-        return [(each, len([*found_by(path)]) if counts else None) for each, path in whole if not os.path.isdir(path)]
+        searches, self._searches = [Search(pattern, None, *kind or ()) for pattern, kind in self._searches.items()], {}
 
-    def take_exclusive(self) -> list[tuple[str, int | None]]:
-        """Further searches: the folders that the call has made in a way that fails if they exist."""
-        exclusive, self._exclusive, self._runs_mkdir = self._exclusive, [], False
-        return [(each, 0) for each in exclusive if not os.path.isabs(each)]
+        def counted(search: Search, pattern: str) -> Search:
+            found = [*found_by(pattern, search.has_hidden)]
+            return search._replace(matches=len(found if has_wildcard(search.pattern) else {*found} - self._stand_ins))
+
+        whole = [(each, os.path.join(glob.escape(self._cwd), each.pattern)) for each in searches]
+        return [counted(each, pattern) if counts else each for each, pattern in whole if not os.path.isdir(pattern)]
+
+    def take_exclusive(self) -> list[Search]:
+        """Further searches: the folders that the call or its subprocesses have made in a way that may fail if they exist."""
+        exclusive, self._exclusive, background.has_started = self._exclusive, [], False
+        return [Search(each, 0) for each in exclusive if not os.path.isabs(each)]
 
     def take_changes(self) -> tuple[list[str], dict[str, bytes]]:
         """Those that cannot be returned, and those that are discarded."""
@@ -399,10 +428,10 @@ class WorkFolder:
 
     def _scan_all(self) -> dict[str, Version]:
         """Without the hidden entries of the home, where libraries keep their caches."""
-        found = dict(scan(self._top))
+        found = dict(each for folder in self._folders for each in scan(folder))
         with contextlib.suppress(OSError):
             for entry in list(os.scandir(self._home)) if self._home else ():
-                if not entry.name.startswith(".") and not entry.is_symlink():
+                if not entry.name.startswith(".") and not entry.is_symlink() and entry.path not in mount_points:
                     found.update(scan(entry.path))
         return found
 
@@ -410,16 +439,17 @@ class WorkFolder:
         """Relative to the working directory, unless it is an absolute path that stands for none of the client's folders."""
         if not os.path.isabs(path):
             return os.path.normpath(os.path.join(os.path.relpath(os.getcwd(), self._cwd), path)).replace(os.sep, "/")
-        is_known = f"{path}{os.sep}".startswith(os.path.join(self._cwd, "")) or paths.client_path(path) != path
+        path = paths.visible(path)
+        is_known = f"{path}{os.sep}".startswith(tuple(os.path.join(each, "") for each in (self._cwd, *paths.mounts.values())))
+        is_known = is_known or paths.client_path(path) != path
         return os.path.relpath(path, self._cwd).replace(os.sep, "/") if is_known else path
 
-    def _note_search(self, pattern_of: Callable[..., Any], is_listing: bool, /, *args: Any, **kwargs: Any) -> None:
+    def _note_search(self, pattern_of: Callable[..., Any], is_own: bool, has_hidden: bool, /, *args: Any, **kwargs: Any) -> None:
         with contextlib.suppress(OSError, TypeError, ValueError):
             if not (pattern := os.fsdecode(pattern_of(*args, **kwargs))).startswith(self._own):
-                self._searches[name := self._name_of(pattern)] = None
-                # Unlike a pattern, a listing shows hidden files. Those at the top of a project are the settings of tools.
-                if is_listing and name != "*":
-                    self._searches[f"{'*/' * name.startswith('**')}{name[:-1]}.*"] = None
+                kind = is_own, is_own and (has_hidden or bool(kwargs.get("include_hidden")))
+                name = self._name_of(pattern)
+                self._searches[name] = max(kind, self._searches.get(name) or kind)
 
     def _watch_searches(self) -> None:
         """A search in a folder that was not sent raises nothing. Those of libraries count only if they find nothing."""
@@ -427,7 +457,7 @@ class WorkFolder:
         def below(folder: Any = ".", *rest: Any) -> str:
             return os.path.join(glob.escape(os.fsdecode(folder or ".")), *map(os.fsdecode, rest))
 
-        def watched(search: Callable[..., Any], pattern_of: Callable[..., str], is_listing: bool = False) -> Callable[..., Any]:
+        def watched(search: Callable[..., Any], pattern_of: Callable[..., str], has_hidden: bool = False) -> Callable[..., Any]:
             def results(found: Iterator[Any], note: Callable[[], None]) -> Iterator[Any]:
                 is_empty = True
                 for each in found:
@@ -438,8 +468,9 @@ class WorkFolder:
 
             @functools.wraps(search)
             def searching(*args: Any, **kwargs: Any) -> Any:
-                note = functools.partial(self._note_search, pattern_of, is_listing, *args, **kwargs)
-                if is_own_caller("glob", "shutil"):
+                is_own = is_own_caller("glob", "shutil", "corpgrid")
+                note = functools.partial(self._note_search, pattern_of, is_own, has_hidden, *args, **kwargs)
+                if is_own:
                     note()
                 return results(search(*args, **kwargs), note)
 
@@ -449,8 +480,25 @@ class WorkFolder:
             @functools.wraps(search)
             def searching(path: Any = None) -> Any:
                 if is_own_caller("shutil", "tarfile"):
-                    self._note_search(below, True, path, "*")
+                    self._note_search(below, True, True, path, "*")
                 return search(path)
+
+            return searching
+
+        def walking(walk: Callable[..., Any]) -> Callable[..., Any]:
+            """The program may skip folders, so each one counts by itself."""
+
+            def steps(found: Iterator[Any]) -> Iterator[Any]:
+                for step in found:
+                    self._note_search(below, True, True, step[0], "*")
+                    yield step
+
+            @functools.wraps(walk)
+            def searching(top: Any, *args: Any, **kwargs: Any) -> Any:
+                is_own = is_own_caller("shutil", "pathlib", "corpgrid")
+                if is_own or not os.path.isdir(top):
+                    self._note_search(below, False, False, top, "**", "*")
+                return steps(walk(top, *args, **kwargs)) if is_own else walk(top, *args, **kwargs)
 
             return searching
 
@@ -458,11 +506,13 @@ class WorkFolder:
         os.supports_fd.update([os.scandir] if os.name == "posix" else [])
         os.listdir = listing(_except_package_searches(os.listdir))
         glob.iglob = watched(glob.iglob, lambda pathname, root_dir=None, **_: below(root_dir, pathname))
-        os.walk = watched(os.walk, lambda top, *_, **__: below(top, "**", "*"), True)
+        os.walk = walking(os.walk)
+        if sys.version_info[:2] == (3, 12):  # Later versions call `os.walk`.
+            pathlib.Path.walk = walking(pathlib.Path.walk)  # type: ignore[method-assign]
         pathlib.Path.iterdir = watched(pathlib.Path.iterdir, lambda path: below(path, "*"), True)  # type: ignore[method-assign]
         for name, middle in (("glob", ""), ("rglob", "**")):
             search = getattr(pathlib.Path, name)
-            setattr(pathlib.Path, name, watched(search, lambda path, pattern, middle=middle, **_: below(path, middle, pattern)))
+            setattr(pathlib.Path, name, watched(search, lambda path, pattern, middle=middle, **_: below(path, middle, pattern), True))
 
     def _watch_checks(self) -> None:
         """Only the program's own checks count, because libraries look for many files that they do not need."""
@@ -478,8 +528,10 @@ class WorkFolder:
                         self._note_missing(os.fsdecode(path))
                 return found
 
-            if owner is os.path:
-                watched.__module__ = owner.__name__  # A pickle names the function by its module.
+            if owner is os.path and check.__module__ == "genericpath":
+                setattr(genericpath, name, watched)  # A pickle names the function by that module.
+            elif owner is os.path:
+                watched.__module__ = owner.__name__
             setattr(owner, name, watched)
 
         for owner, names in ((os.path, ("exists", "isfile", "isdir")), (pathlib.Path, ("exists", "is_file", "is_dir"))):

@@ -71,6 +71,10 @@ TIMES_FILE = ".corpgrid-times"
 """The pickled arguments of `set_times`. It is the first bundle of a job that has `fileTimes`."""
 CALLS_VARIABLE = "GRID_CALLS_PER_WORKER"
 """The executor's `max_tasks_per_child`."""
+CLIENT_PATHS_VARIABLE = "GRID_CLIENT_PATHS"
+"""Has `Layout.mounts` for the agent (contract/jobs/client-paths.ts)."""
+NEW_POOL = ""
+"""Among the advanced variables of a report: the program has changed something, so the earlier ones no longer count."""
 RESTART_STATUS = 75
 """The exit status of a worker that asks for a new process. Where none can be forked, its calls must be sent again."""
 RESTART_ITEM = 2**32 - 1
@@ -165,6 +169,20 @@ class Layout(NamedTuple):
     umask: int = 0o022
     links: Sequence[tuple[str, str]] = ()
     """To folders of the project, with their targets."""
+    mounts: Sequence[tuple[str, str]] = ()
+    """Places, each with the client's path at which the sandbox may also show it."""
+    stand_ins: Sequence[tuple[str, int, int]] = ()
+    """The files of which only the name, the size and the time are sent."""
+
+
+class Search(NamedTuple):
+    pattern: str
+    matches: int | None = None
+    """On the worker, if it has counted them."""
+    is_own: bool = False
+    """The program itself has made it, so caches count too."""
+    has_hidden: bool = False
+    """Its wildcards match a leading dot."""
 
 
 class TopSource(NamedTuple):
@@ -184,9 +202,8 @@ class Setup(NamedTuple):
     variables: Sequence[tuple[str, str | bool]] = ()
     """The client's environment variables. True stands for a withheld one."""
     top: TopSource | None = None
-    is_only_worker: bool = False
     lost: tuple[Sequence[str], str] = (), ""
-    """What calls had advanced in the worker that a miss has replaced (history.py), and how to avoid that."""
+    """What calls had advanced in the workers that a miss has replaced (history.py), and how to avoid that."""
 
 
 STUB_MARK = ".stub-imported"
@@ -223,8 +240,8 @@ class Outcome(enum.IntEnum):
     """The payload encodes the name of the file with the result, and the names of the classes in it."""
     TOP_RAISED = 12
     REPORT = 13
-    """It follows a call that may have used files. The payload encodes the patterns for which it has searched, each with the number of
-    matches or None, its changes that cannot be returned, the files that imports or the top of the script have written, each with
-    its hash if they first checked for it, and what earlier shards have advanced (history.py)."""
+    """It follows a call that may have used files. The payload encodes each `Search`, its changes that cannot be returned, the files
+    that imports or the top of the script have written, each with its hash if they first checked for it, and what its shard has advanced
+    (history.py)."""
     PRINTED = 14
     """The payload encodes what the preceding call has printed beyond the size of the log, as pairs of a descriptor and bytes."""

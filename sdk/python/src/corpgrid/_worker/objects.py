@@ -8,9 +8,11 @@ import sys
 import sysconfig
 import types
 from collections.abc import Callable
+from os import scandir  # Before the worker wraps it.
 from pathlib import Path
 from typing import Any
 
+from .scan import unrecorded
 from .scientific import UnsupportedError, qualified_name, type_name
 
 CONTAINERS = (dict, list, tuple, set, frozenset, str, int, float)
@@ -58,7 +60,10 @@ def _is_installed(file: str) -> bool:
     roots = {Path(entry).absolute() for entry in sys.path}
     root = next((folder for folder in folders if folder in roots), None)
     # A file in an archive, or in a folder that `pip install --target` has filled.
-    return not os.path.isfile(file) or (root is not None and any(root.glob("*.dist-info")))
+    if root is None or not os.path.isfile(file):
+        return not os.path.isfile(file)
+    with unrecorded(str(root)) as opened:
+        return any(entry.name.endswith(".dist-info") for entry in list(scandir(opened)))
 
 
 def container_of(kind: type, own: Callable[[type], bool] = is_own) -> Any:

@@ -1,4 +1,4 @@
-"""Translates absolute paths between the client's folders and their copies on the worker."""
+"""Translates absolute paths between the client's folders and their copies on the worker, unless the sandbox mounts these there."""
 
 import os
 import pathlib
@@ -11,17 +11,25 @@ from .scan import scan
 
 roots: list[tuple[str, str]] = []
 """Folders or files of the client, each with its place here."""
+mounts: dict[str, str] = {}
+"""The places that the sandbox shows at the client's paths, with these."""
 translates = False
 """Until the worker has files of the client, a path in an argument may be only data, and stays as it is."""
 temporary: str | None = None
 """The sandbox's folder for `tempfile`."""
 
 
+def visible(path: str) -> str:
+    """The path by which the program knows a place."""
+    return next((target + path[len(place) :] for place, target in mounts.items() if f"{path}/".startswith(f"{place}/")), path)
+
+
 def in_mirror(text: str) -> str:
     for client, worker in roots:
         separator = "/" if client.startswith("/") else "\\"
         if text.startswith(client) and text[len(client) : len(client) + 1] in ("", "/", separator):
-            return worker + text[len(client) :].replace(separator, os.sep)
+            placed = visible(worker + text[len(client) :].replace(separator, os.sep))
+            return text if placed == text else placed
     return text
 
 

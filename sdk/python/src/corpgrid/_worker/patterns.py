@@ -12,7 +12,7 @@ from .._file_patterns import shared_pattern
 
 _CACHE_MARKS = ("CACHEDIR.TAG", "pyvenv.cfg", "func_code.py")
 """A folder with one of these is a cache. `joblib.Memory` writes the last."""
-_search = glob.iglob  # Before the worker wraps it.
+_search, _search_hidden = glob.iglob, Path.glob  # Before the worker wraps them.
 
 
 def is_cache(folder: str, name: str) -> bool:
@@ -32,8 +32,16 @@ def _ignores_all(file: str) -> bool:
     return os.access(file, os.R_OK) and os.path.isfile(file) and Path(file).read_bytes().split()[-1:] == [b"*"]
 
 
-def found_by(pattern: str) -> Iterator[str]:
-    return (os.path.normpath(path) for path in _search(pattern, recursive=True) if "__pycache__" not in path)
+def found_by(pattern: str, has_hidden: bool = False) -> Iterator[str]:
+    """Takes an absolute pattern."""
+    start = Path(literal_start(pattern.replace(os.sep, "/")) or "/")
+    rest = os.path.relpath(pattern, start)
+    found = map(str, _search_hidden(start, rest)) if has_hidden and rest != "." else _search(pattern, recursive=True)
+    return (os.path.normpath(path) for path in found if "__pycache__" not in path)
+
+
+def has_wildcard(pattern: str) -> bool:
+    return bool(re.search(r"[*?[]", re.sub(r"\[[*?[]\]", "", pattern)))
 
 
 def literal_start(pattern: str) -> str:

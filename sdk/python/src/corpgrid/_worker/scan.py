@@ -17,6 +17,8 @@ _STATX = struct.Struct("=28xH10xQ64xqI132x")
 Version = tuple[int, int, int]
 """A file's mtime, size and mode."""
 FOLDER: Version = 0, 0, 0
+mount_points: set[str] = set()
+"""Both paths of each folder that is mounted twice. A scan from above skips them."""
 
 _statx = None
 if sys.platform == "linux":
@@ -68,7 +70,7 @@ def _below(folder: str) -> Iterator[tuple[str, Version]]:
             path = start + entry.name
             if not entry.is_dir(follow_symlinks=False):
                 yield path, _version_of(entry, path)
-            elif entry.name not in _SKIPPED:
+            elif entry.name not in _SKIPPED and path not in mount_points:
                 yield from _below(path)
 
 

@@ -90,6 +90,7 @@ def receive(sent: Script, load: Callable[[Stream], Any]) -> None:
             missing.append((variables, stream))
     if is_outdated and not is_new:
         raise Outdated
+    before = dict(script.namespace)
     for module, name in filter(_is_untouched, sent.deleted):
         _namespace(module).pop(name, None)
     for (module, name), kind in sent.unsent:
@@ -113,6 +114,8 @@ def receive(sent: Script, load: Callable[[Stream], Any]) -> None:
     for variables, stream in sent.groups if _differing else ():
         for name in (each.key[1] for each in variables if stream is None):
             _withhold_if_mismatched(name)
+    for name in [each for each, value in before.items() if script.namespace.get(each, ABSENT) is not value and each in script.from_top]:
+        history.note(name)
     if not is_outdated:
         _current[:] = [sent, *_current[:7]]
 
@@ -120,7 +123,13 @@ def receive(sent: Script, load: Callable[[Stream], Any]) -> None:
 def _equal_top(variables: tuple[Variable, ...], values: Any) -> bool:
     """The worker then keeps its own objects, to which libraries may refer."""
     digests = [script.digest_at_start(each.key[1]) for each in variables]
-    return all(digests) and digests == [*map(script.digest_of, values)]
+    if all(digests) and digests == [*map(script.digest_of, values)]:
+        return True
+    pairs = [(script.from_top.get(each.key[1]), value) for each, value in zip(variables, values, strict=True)]
+    return all(
+        type(own) is type(value) and type(own).__module__ != "builtins" and not is_data(own) and _is_like(own, value)
+        for own, value in pairs
+    )
 
 
 def _is_like(own: object, sent: object) -> bool:
@@ -140,11 +149,16 @@ def _holds_data(name: str) -> bool:
 
 
 def _withhold_if_mismatched(name: str) -> None:
-    """The worker's own object must not meet the client's version of the data from which the top has built it."""
+    """The worker's own object must not meet the client's version of the data that the top has built it from, or from it."""
     is_own = _holds_data(name) and script.namespace.get(name) is script.from_top[name]
     if is_own and (source := min(_differing & script.sources_of_global(name, _holds_data), default=None)):
         message = f"The top of the script computes {name} from {source}, which has another value each time that it runs."
         script.namespace[name] = Withheld(message, RUN_MAIN_FIX)
+    elif is_own and "random" not in str(type(script.from_top[name]).__module__):
+        sources = {each: script.sources_of_global(each, _holds_data) for each in sorted(_differing)}
+        if derived := next((each for each, found in sources.items() if name in found and _differing.isdisjoint(found)), None):
+            message = f"The top of the script computes {derived} from {name}, and gets another value each time that it runs."
+            script.namespace[name] = Withheld(message, RUN_MAIN_FIX)
 
 
 def _is_untouched(key: Key) -> bool:

@@ -5,6 +5,7 @@ import ctypes
 import math
 import os
 import signal
+import stat
 import sys
 import time
 from collections.abc import Collection, Iterator
@@ -77,6 +78,19 @@ def descriptors_of(files: Collection[str], only_writing: bool = False) -> dict[s
         with contextlib.suppress(OSError, KeyError):
             found[file] = opened[os.lstat(file)[1:3]]
     return found
+
+
+def make_stand_in(path: str, size: int, modified: int) -> None:
+    """A file that cannot be read. The sandbox records an attempt by this mode (agent/sandbox/calls/record.pl)."""
+    with open(path, "xb") as file:
+        file.truncate(size)
+    os.utime(path, ns=(modified, modified))
+    os.chmod(path, stat.S_IWUSR)
+    if sys.platform == "win32":
+        import _winapi
+
+        # Modes have no effect there, but nobody can open a file that this handle does not share.
+        _winapi.CreateFile(path, _winapi.GENERIC_READ, 0, _winapi.NULL, _winapi.OPEN_EXISTING, 0, _winapi.NULL)
 
 
 def remove_unless_open(files: set[str]) -> set[str]:

@@ -22,7 +22,8 @@ def is_own_caller(*through: str) -> bool:
     frame = sys._getframe(2)
     while frame.f_back and str(frame.f_globals.get("__name__")).split(".")[0] in through:
         frame = frame.f_back
-    return _is_own(frame)
+    # The program may have submitted the function itself, as in `map(os.path.exists, names)`.
+    return _is_own(frame) or (frame.f_code.co_name, frame.f_globals.get("__package__")) == ("_call", __package__)
 
 
 def _is_own(frame: types.FrameType) -> bool:
