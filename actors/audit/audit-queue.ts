@@ -16,6 +16,7 @@ interface PendingAudit {
   readonly answer: FinishedAnswer;
   /** How many times no device could recompute the completion. */
   readonly failedTries: number;
+  readonly since: number;
 }
 
 export interface AuditQueue {
@@ -41,7 +42,8 @@ export function createAuditQueue(context: Context<typeof AnswersProtocol>, tools
       const due = waiting.shift();
       if (due === undefined) return;
       inFlight += 1;
-      context.pipe(runAudit(tools, due.answer), (result) => {
+      const generate: AuditTools['generate'] = (args) => tools.generate({ ...args, waitedMs: tools.clock.now() - due.since });
+      context.pipe(runAudit({ ...tools, generate }, due.answer), (result) => {
         inFlight -= 1;
         if (!result.ok) logFailure(due.answer, result.error);
         if (!result.ok || result.value === null) retryLater(due);
@@ -50,13 +52,13 @@ export function createAuditQueue(context: Context<typeof AnswersProtocol>, tools
     }
   }
 
-  function retryLater({ answer, failedTries }: PendingAudit): void {
+  function retryLater({ answer, failedTries, since }: PendingAudit): void {
     const ms = RETRY_DELAYS_MS[failedTries];
     if (ms === undefined || delayed >= MAX_WAITING_AUDITS) return;
     delayed += 1;
     context.after(ms, () => {
       delayed -= 1;
-      enqueue({ answer, failedTries: failedTries + 1 });
+      enqueue({ answer, failedTries: failedTries + 1, since });
     });
   }
 
@@ -65,7 +67,7 @@ export function createAuditQueue(context: Context<typeof AnswersProtocol>, tools
   }
 
   return {
-    enqueue: (answer) => enqueue({ answer, failedTries: 0 }),
+    enqueue: (answer) => enqueue({ answer, failedTries: 0, since: tools.clock.now() }),
     runForQuorum(answer) {
       context.pipe(runAudit(tools, answer), (result) => {
         if (result.ok) return tellAsker(answer, result.value?.agree ?? 1, result.value?.why ?? whyNoMoreAgree([]));

@@ -59,6 +59,8 @@ export interface GenerationArgs {
   readonly notOn?: readonly string[];
   /** Use only replicas that are ready, and load none. */
   readonly readyOnly?: boolean;
+  /** How long the work has waited before this generation. */
+  readonly waitedMs?: number;
   /** The position in the model's queue; see the pool's `acquire`. */
   readonly priority?: number;
   /**

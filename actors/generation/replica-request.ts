@@ -31,7 +31,8 @@ export class ReplicaRequest {
         : { maxTokens: work.request.sampling.maxTokens };
     // A request that only checks the model's availability has a queue key of its own, so it does not wait behind its API key's requests.
     const key = isProbe === true ? `probe ${usage.apiKey}` : usage.apiKey;
-    const place = { priority, piece: args.piece, lane: args.lane && { id: args.lane.id, batch: args.lane.batch, pool: args.lane.pool } };
+    const lane = args.lane && { id: args.lane.id, batch: args.lane.batch, pool: args.lane.pool };
+    const place = { priority, piece: args.piece, lane, waitedMs: args.waitedMs ?? 0 };
     this.#request = { owner, key, scope: { tenant, pools, limits }, prompt, readyOnly, isProbe, job, ...place, ...size, ...images };
     this.#watch = watch;
   }

@@ -136,7 +136,7 @@ export interface Acquirer {
   readonly isProbe?: boolean | undefined;
   /** The job that has sent the request, and keeps its resources while it waits. */
   readonly job?: string | undefined;
-  /** The request's time in the queues of other pools. */
+  /** The request's time in other queues, such as those of other pools. */
   readonly waitedMs?: number;
   /** The model's pools on other coordinators, which are asked in turn if this one has no replica available. */
   readonly elsewhere?: readonly ModelPoolRef[];

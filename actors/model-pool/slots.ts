@@ -8,7 +8,7 @@ import { canWait, type QueuedRequest } from './request-queues.ts';
 
 /** A lane's next request usually comes within milliseconds. */
 const KEEP_MS = 1_000;
-/** An audit preempts no slot, so after this wait the lanes give theirs up. */
+/** An audit reads a whole prompt again, so it lets batches go first for this long. It preempts no slot, so the lanes then give theirs up. */
 const AUDIT_WAIT_MS = 60_000;
 
 type SlotsArgs = Pick<PoolParts, 'context' | 'replicas' | 'queues'>;
@@ -119,9 +119,13 @@ export class Slots {
     if (!queues.of(true).items.some(isOwed)) this.#kept.set(lane, { device, until: now + KEEP_MS });
   }
 
-  get keptDevices(): string[] {
-    for (const [lane, { until }] of this.#kept) if (until <= this.#args.context.clock.now()) this.#kept.delete(lane);
-    return Array.from(this.#kept.values(), ({ device }) => device);
+  /** The devices that this low-priority request must leave to batches for now. */
+  reservedAgainst({ readyOnly, since }: QueuedRequest): string[] {
+    const now = this.#args.context.clock.now();
+    for (const [lane, { until }] of this.#kept) if (until <= now) this.#kept.delete(lane);
+    const isEarlyAudit = readyOnly === true && now - since < AUDIT_WAIT_MS;
+    const lines = isEarlyAudit ? this.active.values().filter(({ batch }) => batch !== undefined) : [];
+    return [...this.#kept.values(), ...lines].map(({ device }) => device);
   }
 
   /** Ends the wait for a lane, and returns the device that has waited. */

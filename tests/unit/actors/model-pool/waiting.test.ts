@@ -68,6 +68,27 @@ describe('a preemptible generation', () => {
     });
   });
 
+  it('leaves a replica to a batch for a minute if it is an audit, which counts its earlier wait', async () => {
+    await withSystem(async (stage) => {
+      const device = heldDevice(stage, 'a');
+      const play = await setUp(stage, [device], 4);
+      const line = { ...LATER, lane: { id: 'lane', batch: { id: 'batch', lines: 2 }, hasNext: () => false } };
+      play.ask(1, 'client', {}, line);
+      await stage.host.settle();
+      const early = play.ask(2, 'audits', {}, { ...LATER, readyOnly: true });
+      await stage.host.settle();
+      expect(early.devices).toEqual([]);
+      device.end();
+      await stage.host.advance(1_000);
+      expect(early.devices).toEqual(['a']);
+      play.ask(3, 'client', {}, line);
+      await stage.host.settle();
+      const late = play.ask(4, 'audits', {}, { ...LATER, readyOnly: true, waitedMs: 60_000 });
+      await stage.host.settle();
+      expect(late.devices).toEqual(['a']);
+    });
+  });
+
   it('does not use up its key’s turn among non-preemptible requests', async () => {
     await withSystem(async (stage) => {
       const device = heldDevice(stage, 'a');
