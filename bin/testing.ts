@@ -18,7 +18,7 @@ import type { Timers } from '#sdk/deployments/call-queue.ts';
 import { entityCalls } from '#sdk/deployments/entity-calls.ts';
 import { crashEntityWith } from '#sdk/deployments/entity-context.ts';
 import { kindsOf } from '#sdk/deployments/entity-kinds.ts';
-import { attributeRejections } from '#sdk/deployments/stray-errors.ts';
+import { attributeStrayErrors } from '#sdk/deployments/stray-errors.ts';
 import type * as Declared from '#sdk/testing.ts';
 import type { EntityName } from '#store/deployments.ts';
 import { newDeployment } from '#store/rules/memory-deployments.ts';
@@ -147,7 +147,7 @@ export const testDeployment: typeof Declared.testDeployment = async (first, opti
   await run(deploy(first, options));
   if ((openDeployments += 1) === 1) {
     process.on('uncaughtException', onUncaught);
-    stopAttributing = attributeRejections();
+    stopAttributing = attributeStrayErrors();
   }
   return {
     ...client,

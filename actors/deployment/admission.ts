@@ -1,3 +1,4 @@
+import { failedKey } from '#contract/deployments/limits.ts';
 import type { EntityKind, Outcome, Turn } from '#contract/deployments/turns.ts';
 import type { ErrorCode } from '#runtime/errors.ts';
 import { sha256 } from '#runtime/identity/digest.ts';
@@ -6,8 +7,8 @@ import { type CallRow, currentVersion, type EntityName, type RecordedAsk, rootTu
 import { defectOfPayload, withSortedKeys } from './call-formats.ts';
 import type { DeploymentParts } from './deployment-parts.ts';
 import type { CallResult, ClientCall } from './deployment.protocol.ts';
-import { changedAsk, READ_MARK, skippedReason, summaryOfAsk, type TurnRun, unrepeatedAsk } from './earlier-asks.ts';
-import { type ActiveEntity, type Message, nameOf, ranked } from './mailboxes.ts';
+import { changedAsk, historyIn, READ_MARK, skippedReason, summaryOfAsk, type TurnRun, unrepeatedAsk } from './earlier-asks.ts';
+import { type ActiveEntity, type Message, nameOf } from './mailboxes.ts';
 
 /** A call of a client, or an ask that an entity sends during its turn. */
 export interface IncomingCall extends ClientCall {
@@ -74,7 +75,7 @@ function rowOf(call: IncomingCall, key: string, digest: string, outcome: Outcome
   const { from } = call;
   const turn = from?.message.turnId ?? ('isResumable' in outcome ? crashTurnOf(key) : null);
   const isRead = from?.run && 'isRead' in outcome;
-  // The retry of a warm entity's turn starts without its caches, so its reads are not compared.
+  // The retry may lack the worker's caches, so such reads are not compared.
   const summary = from?.run && !(isRead && from.isWarm) ? summaryOfAsk(call, outcome) : null;
   return { key, digest: isRead ? `${digest}${READ_MARK}` : digest, outcome, at, turn, summary };
 }
@@ -108,16 +109,12 @@ export class CallAdmission {
       if (!from?.run) return { arrival, key: hashOf(args.id, nameOf(to), from?.message.turnId ?? '', key) };
       const askKey = askKeyOf(args.id, from.message, key);
       from.run.asked.add(askKey);
-      return { arrival, key: askKey };
+      return { arrival, key: askKey, failed: askKeyOf(args.id, from.message, failedKey(key)) };
     });
-    const senders = this.#arrivals
-      .splice(0)
-      .flatMap(({ from }) => (from?.run && !from.run.earlier ? { turnId: from.message.turnId, run: from.run } : []));
-    const earlier = await this.#earlierAsks(senders);
-    for (const { turnId, run } of senders) run.earlier = earlier.get(turnId) ?? [];
-    const unknown = arrivals.flatMap(({ arrival, key }) => {
-      if (key === null || this.#pending.has(key)) return [];
-      return arrival.from?.run ? [key, failureKeyOf(key)] : key;
+    await this.loadEarlier(this.#arrivals.splice(0).flatMap(({ from }) => from?.message ?? []));
+    const unknown = arrivals.flatMap(({ key, failed }) => {
+      if (key === null || this.#pending.has(key)) return failed ?? [];
+      return failed === undefined ? key : [key, failureKeyOf(key), failed];
     });
     const apiKeys = [...new Set(arrivals.flatMap(({ arrival }) => arrival.request.keyId ?? []))];
     const found = unknown.length + apiKeys.length === 0 ? null : await args.services.store.findCalls(changes.owner, unknown, apiKeys);
@@ -127,11 +124,11 @@ export class CallAdmission {
     const full = new Set<string>();
     /** The entities for which each run has an ask that waits. */
     const held = new Map<TurnRun, Set<string>>();
-    for (const { arrival, key } of arrivals) {
+    for (const { arrival, key, failed = '' } of arrivals) {
       // The worker has withdrawn the ask.
       if (arrival.isHeld && arrival.from?.run?.held.delete(arrival.key ?? '') !== true) continue;
       const digest = digestOf(arrival);
-      const known = key === null ? undefined : (this.#pending.get(key) ?? stored.get(key));
+      const known = key === null ? undefined : (stored.get(failed) ?? this.#pending.get(key) ?? stored.get(key));
       if (revoked.has(arrival.request.keyId)) arrival.answer(rejected('UNAUTHENTICATED', 'the key is unknown or revoked'));
       else if (known === undefined) {
         const hasFailed = key !== null && stored.has(failureKeyOf(key));
@@ -145,6 +142,17 @@ export class CallAdmission {
         arrival.request.hasUnstored ||= !known.isStored;
         known.answers.push(...this.#registerWaiter(arrival));
       }
+    }
+  }
+
+  /** Reads what the earlier runs of these messages' turns have recorded, once for each run. */
+  async loadEarlier(messages: readonly Message[]): Promise<void> {
+    const unread = [...new Set(messages)].filter(({ run }) => run !== null && !run.earlier);
+    const earlier = await this.#earlierAsks(unread);
+    for (const message of unread) {
+      const records = earlier.get(message.turnId) ?? [];
+      if (message.run) message.run.earlier = records;
+      message.history ??= historyIn(records);
     }
   }
 
@@ -246,10 +254,9 @@ export class CallAdmission {
     const ask = from?.run && key !== null ? { key, digest, turn: from.message.turnId, summary: summaryOfAsk(arrival) } : null;
     if (key !== null) this.#pending.set(key, { digest, isStored: !request.hasUnstored, ask, answers });
     if (key !== null && resumes) changes.endTurn(crashTurnOf(key));
-    const settle = (given: Outcome): void => {
+    const settle = (outcome: Outcome): void => {
       // A turn that is tried again may also try its failed asks again. A bad payload does not use up its key.
-      const isRecorded = given.type !== 'invalid' && (from === null || (given.type !== 'crash' && !('isTransient' in given)));
-      const outcome = isRecorded && from?.run ? ranked(from.message, given) : given;
+      const isRecorded = outcome.type !== 'invalid' && (from === null || (outcome.type !== 'crash' && !('isTransient' in outcome)));
       if (key !== null && isRecorded) changes.recordCall(rowOf(arrival, key, digest, outcome, context.clock.wall()));
       else noteFailure();
       changes.afterCommit(() => {

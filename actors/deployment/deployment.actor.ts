@@ -75,7 +75,7 @@ class Deployment {
   constructor(parts: DeploymentParts) {
     this.#parts = parts;
     this.#admission = new CallAdmission(parts);
-    this.#steps = new RecordedSteps(parts);
+    this.#steps = new RecordedSteps(parts, this.#admission);
     this.#polls = new StatePolls(parts);
     this.#lanes = new Lanes(parts, new Turns(parts, this.#admission, this.#steps));
     parts.context.onStop(() => {

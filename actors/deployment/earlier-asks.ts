@@ -13,6 +13,7 @@ import { shownPayload } from './shown-payload.ts';
  */
 
 const SHOWN_LENGTH = 500;
+const POSITION_LENGTH = 10;
 /** Ends the digest of a read. */
 export const READ_MARK = '?';
 const FORCE = 'or accept the difference with `corpgrid deployments retry NAME NUMBER --force`';
@@ -35,6 +36,17 @@ interface Ask {
   readonly to: EntityName;
   readonly message: string;
   readonly payload: string;
+}
+
+/** A piece of a turn's history is stored like a read, which a retry need not repeat. Its summary begins with its position. */
+export const pieceOfHistory = (at: number, events: string): Pick<RecordedAsk, 'digest' | 'summary'> => ({
+  digest: READ_MARK,
+  summary: `${String(at).padStart(POSITION_LENGTH, '0')}${events}`,
+});
+
+export function historyIn(records: readonly RecordedAsk[]): string {
+  const pieces = records.flatMap(({ digest, summary }) => (digest === READ_MARK ? summary : [])).toSorted();
+  return pieces.map((piece) => piece.slice(POSITION_LENGTH)).join('');
 }
 
 const shown = (value: string): string => storableText(shownPayload(value).slice(0, SHOWN_LENGTH)) || 'undefined';

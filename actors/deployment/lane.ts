@@ -105,7 +105,7 @@ export class WorkerLane {
       id: entity.id,
       tag,
       messages: [],
-      answers: answersOf(entity, budget),
+      ...answersOf(entity, budget),
       ...heldOf(entity, budget),
     }));
     const sent = due.map(([entity]) => entity);
@@ -119,7 +119,7 @@ export class WorkerLane {
       if (from === false || budget.length <= 0) continue;
       const messages = messagesOf(entity, budget);
       if (entity.queue[0]) entity.queue[0].sentAnswers = 0;
-      steps.push({ kind: entity.kind, id: entity.id, ...from, messages, answers: answersOf(entity, budget) });
+      steps.push({ kind: entity.kind, id: entity.id, ...from, messages, ...answersOf(entity, budget) });
       sent.push(entity);
       entity.inFlight = messages.length;
       mailboxes.ready.delete(entity);
@@ -251,9 +251,12 @@ export class WorkerLane {
 /** A fired timer is not sent behind another message, whose turn may cancel it. */
 function messagesOf({ queue, isSuspect, runsToEnd }: ActiveEntity, budget: { length: number }): Step['messages'] {
   const messages = [];
-  for (const { name, payload, turnId, asJson, isExact, isForced, row } of queue.slice(0, isSuspect || runsToEnd ? 1 : MAX_STEP_MESSAGES)) {
+  for (const { name, payload, turnId, asJson, isExact, isRetry, isForced, row } of queue.slice(
+    0,
+    isSuspect || runsToEnd ? 1 : MAX_STEP_MESSAGES,
+  )) {
     if (messages.length > 0 && (budget.length <= 0 || typeof row?.timer === 'string')) break;
-    messages.push({ name, payload, turnId, asJson, isExact, isForced });
+    messages.push({ name, payload, turnId, asJson, isExact, isForced, ...(isRetry && { isRetry }) });
     budget.length -= payload.length + name.length + turnId.length + MESSAGE_OVERHEAD_LENGTH;
   }
   return messages;
@@ -267,13 +270,16 @@ function heldOf({ queue: [message] }: ActiveEntity, budget: { length: number }):
   return held.length === 0 ? {} : { held };
 }
 
-function answersOf({ queue: [message] }: ActiveEntity, budget: { length: number }): Step['answers'] {
+function answersOf({ queue: [message] }: ActiveEntity, budget: { length: number }): Pick<Step, 'answers' | 'history'> {
+  if (message === undefined) return { answers: [] };
   const answers = [];
-  for (const answer of message?.answers.slice(message.sentAnswers) ?? []) {
+  for (const answer of message.answers.slice(message.sentAnswers)) {
     if (budget.length <= 0) break;
     answers.push(answer);
     budget.length -= JSON.stringify(answer).length;
   }
-  if (message !== undefined) message.sentAnswers += answers.length;
-  return answers;
+  const history = message.sentAnswers === 0 && answers.length > 0 ? (message.history ?? '') : '';
+  budget.length -= history.length;
+  message.sentAnswers += answers.length;
+  return { answers, ...(history !== '' && { history }) };
 }

@@ -30,21 +30,12 @@ export interface Message extends Delivery {
   answers: (readonly [key: string, outcome: Outcome])[];
   sentAnswers: number;
   run: TurnRun | null;
-  /** An earlier run of its turn may have recorded asks or steps. */
   isRetry: boolean;
-  /** A run of its turn has the result of a step. */
-  hasSteps?: true;
+  /** What a run of its turn has recorded. */
+  recorded?: 'asks' | 'steps';
   isForced?: true | undefined;
-  /** The rank of the next result that its turn records. */
-  nextRank?: number;
-}
-
-/** Numbers a result that is about to be recorded, so that a retry gets the results in the same order. */
-export function ranked(message: Message, outcome: Outcome): Outcome {
-  if (outcome.type !== 'reply' && outcome.type !== 'refusal') return outcome;
-  const rank = message.nextRank ?? 0;
-  message.nextRank = rank + 1;
-  return { ...outcome, rank };
+  /** The order of its turn's waits, which only workers read. It is loaded at the first request. */
+  history?: string;
 }
 
 /** Queues an answer for the worker that has the message's turn. */
@@ -54,7 +45,6 @@ export function addAnswer(message: Message, key: string, outcome: Outcome): void
     message.answers.splice(0, message.sentAnswers);
     message.sentAnswers = 0;
   }
-  if ('rank' in outcome) message.nextRank = Math.max(message.nextRank ?? 0, (outcome.rank ?? 0) + 1);
   message.answers.push([key, outcome]);
 }
 

@@ -125,6 +125,7 @@ export class Turns {
       if (message === undefined) throw new Error(`${entity.name} has no message for a turn`);
       streams.add(message.turnId, turn.parts);
       for (const key of turn.rethrown ?? []) this.#steps.forget(message, key);
+      if (turn.outcome.type === 'crash') this.#steps.addHistory(message, turn.history);
       if (turn.outcome.type === 'crash') this.#crashed(entity, message, turn.outcome);
       else if (turn.outcome.type === 'invalid') this.#invalid(entity, message, turn.outcome);
       else {
@@ -159,6 +160,7 @@ export class Turns {
     if (open.withdrawn) message.run.hasWithdrawn = true;
     for (const key of open.withdrawn ?? []) message.run.held.delete(key);
     for (const key of open.reused ?? []) message.run.asked.add(askKeyOf(args.id, message, key));
+    this.#steps.addHistory(message, open.history);
     for (const step of open.steps ?? []) this.#steps.request(message, step);
     for (const request of open.requests) this.#request(entity, message, request);
   }
@@ -215,7 +217,7 @@ export class Turns {
     const isResumable = message.asJson && (message.isRetry || Boolean(message.run?.asked.size));
     message.settle?.(isResumable ? { ...crash, isResumable } : crash);
     if (message.row !== null) {
-      const recorded = message.hasSteps ? 'steps' : message.run?.earlier ? 'asks' : null;
+      const { recorded = null } = message;
       message.row = afterCrash(message.row, crash.message, context.clock.wall(), currentVersion(changes.row)?.retryForSeconds, recorded);
       changes.update(message.row);
     }
@@ -228,6 +230,7 @@ export class Turns {
 
   #request(entity: ActiveEntity, message: Message, { kind, id, key, byPayload, isWarm, ...sent }: Request): void {
     const answer = (result: CallResult): void => addAnswer(message, key, answerOf(result));
+    if (byPayload) message.recorded ??= 'asks';
     const from = { entity, message, run: byPayload ? message.run : null, isWarm };
     this.#admission.arrive({ ...sent, key, to: { kind, id }, from, request: { hasUnstored: true }, answer });
   }

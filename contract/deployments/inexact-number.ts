@@ -1,6 +1,10 @@
+import { parseExactJson } from '../inference/exact-json.ts';
 import { ExactNumber } from '../json-value.ts';
 
 export const INEXACT_NUMBER = { path: 'payload', fix: 'send it as text, or as a bigint with the SDK' };
+
+/** As `inexactNumberIn`, for the text of a payload. */
+export const inexactNumberInText = (text: string): string | undefined => inexactNumberIn(parseExactJson(text));
 
 /** Why an entity would not get a number of this payload as it was written, such as a 64-bit id. `parseExactJson` has read the payload. */
 export function inexactNumberIn(payload: unknown): string | undefined {

@@ -43,6 +43,8 @@ export const MAX_WARM_ENTITIES = 2_000;
 
 /** The key of the answer to the request that stores the record with this key. */
 export const storedKey = (key: string): string => `${key}\nstored`;
+/** The key under which a turn stores the failure that it has got for an ask, whose entity may still answer. */
+export const failedKey = (key: string): string => `${key}\nfailed`;
 
 export const NAME_RULE = `1 to ${MAX_ID_LENGTH} characters without control characters, and not . or ..`;
 

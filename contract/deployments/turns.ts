@@ -40,18 +40,15 @@ export const EntityKind = z.strictObject({
 });
 export type EntityKind = z.infer<typeof EntityKind>;
 
-/** The position of a recorded result among those of the turn that has asked for it. */
-const Rank = z.number().int().min(0).optional();
-
 const Outcome = z.discriminatedUnion('type', [
-  /** `parts`: how many its handler has streamed to a client. `state`: the digest of the committed state, if a step may depend on it. */
+  /** `parts`: how many its handler has streamed to a client. A step has digests of the committed `state`, and of its `inputs` if they are known. */
   z.strictObject({
     type: z.literal('reply'),
     value: Value,
     parts: z.number().int().min(1).optional(),
     state: z.string().max(100).optional(),
-    rank: Rank,
-    /** The asked entity has changed nothing and waited for nothing, so the ask had no effect. */
+    inputs: z.string().max(100).optional(),
+    /** The asked entity has changed nothing and begun nothing, so the ask had no effect. */
     isRead: z.literal(true).optional(),
   }),
   z.strictObject({
@@ -62,7 +59,6 @@ const Outcome = z.discriminatedUnion('type', [
     fix: ErrorText.optional(),
     retryAfterMs: z.number().optional(),
     thrown: Value.optional(),
-    rank: Rank,
     /** The asked entity has changed nothing, or has set `retryAfterMs`. A retry asks it again, as after a crash. */
     isTransient: z.literal(true).optional(),
   }),
@@ -86,7 +82,7 @@ export type Send = z.infer<typeof Send>;
 /**
  * An ask, which is delivered while its turn runs. A turn that runs again gives it the same key. With `byPayload` the key follows from the
  * payload. A retry need not repeat the other asks: those of `start`, and those of a worker up to 0.5.0, which counts them.
- * With `isWarm` the entity ran before the turn, so its memory may hold replies for which a retry has to ask.
+ * With `isWarm` the worker has made such an ask before the turn, so it may have cached replies for which a retry has to ask.
  */
 const Request = Send.extend({ key: z.string().max(1_000), byPayload: z.literal(true).optional(), isWarm: z.literal(true).optional() });
 export type Request = z.infer<typeof Request>;
@@ -121,12 +117,17 @@ const Keys = z
   .max(10 * MAX_OPEN_ASKS)
   .optional();
 
+/** What a turn adds to the order of its asks, steps and timers. Only workers read it. */
+const History = Storable.min(1).max(MAX_VALUE_BYTES).optional();
+
 const Turn = z.strictObject({
   outcome: Outcome,
   /** The asks and steps for which the turn already had the answers of an earlier run. */
   reused: Keys,
   /** The asks and steps with whose failures the turn has crashed. Its retry runs them again, even if they are stored. */
   rethrown: Keys,
+  /** Only after a crash. */
+  history: History,
   /** As for an open turn. */
   withdrawn: Keys,
   tells: z.array(Send).max(MAX_TURN_EFFECTS),
@@ -158,8 +159,9 @@ const Progress = z.strictObject({
       withdrawn: Keys,
       steps: z
         .array(StepRequest)
-        .max(MAX_OPEN_ASKS + MAX_TURN_EFFECTS)
+        .max(10 * MAX_OPEN_ASKS)
         .optional(),
+      history: History,
       waits: z.boolean(),
       parts: Parts.optional(),
     })
@@ -188,6 +190,8 @@ export interface Delivery {
   readonly asJson: boolean;
   /** The client also reads structured clones. */
   readonly isExact?: true | undefined;
+  /** An earlier run of its turn may have recorded asks or steps. */
+  readonly isRetry?: boolean | undefined;
   /** An operator lets the turn differ from its earlier tries. */
   readonly isForced?: true | undefined;
 }
@@ -202,6 +206,8 @@ export interface Step {
   readonly messages: readonly Delivery[];
   /** The answers to the requests of the open turn, or of the first message's turn. */
   readonly answers: readonly (readonly [key: string, outcome: Outcome])[];
+  /** The order of that turn's waits in its earlier runs. It comes with the first answers. */
+  readonly history?: string;
   /**
    * The asks that the coordinator holds until the turn has repeated earlier ones, and their errors if it never does. An ask without an error
    * only waits behind another.

@@ -5,7 +5,7 @@ import type { Protocol } from '#runtime/actor/protocol.ts';
 import type { Ref } from '#runtime/actor/ref.ts';
 
 import type { Entity } from '../entities.ts';
-import { requireOutsideStep } from './entity-context.ts';
+import { beginTimer, entityContext, requireOutsideStep, type RunningHandler } from './entity-context.ts';
 import type { LoadedKind } from './entity-kinds.ts';
 import { type EntityRef, entityRef } from './entity-ref.ts';
 import { afterDeletion, checkTimer } from './entity-rules.ts';
@@ -13,6 +13,7 @@ import { digestOf, hashOf } from './exact-values.ts';
 import { encodePreviewed } from './message-values.ts';
 import type { OpenTurn } from './open-turn.ts';
 import { encodeState, type SavedState } from './saved-state.ts';
+import { inputsOf } from './step-inputs.ts';
 
 /** The `context` and the `entity` that a deployed actor's `start` gets. Whatever they change belongs to the current turn. */
 
@@ -23,12 +24,11 @@ export interface EntityScope {
   readonly state: SavedState;
   readonly clock: Clock;
   /** Runs the user's code as part of this entity. */
-  readonly within: <T>(run: () => T) => T;
+  readonly within: <T>(run: () => T, handler?: RunningHandler) => T;
   /** @throws outside a turn */
   readonly turn: () => OpenTurn;
   /** Notes that a method of the entity is about to reject. */
   readonly rejected: () => void;
-  readonly readState: () => void;
   readonly stop: () => void;
 }
 
@@ -77,23 +77,25 @@ function refOf<P extends Protocol>(scope: EntityScope, protocol: P, given: strin
   });
 }
 
-export function entityOf(scope: EntityScope): Entity<unknown> {
+export function entityOf(scope: EntityScope, context: Context<Protocol>): Entity<unknown> {
   const { id, kind } = scope;
   const turn = (): OpenTurn => turnOf(scope);
   function turnUnlessDeleted(): OpenTurn {
     if (turn().isDeleted) throw afterDeletion();
     return turn();
   }
-  return {
+  const entity: Entity<unknown> = {
     id,
     get state() {
-      scope.readState();
       return scope.state.value;
     },
     get turnId() {
       return hashOf(kind.description.name, id, scope.turn().id);
     },
-    once: method(scope, (name: string, compute: () => unknown) => turn().once(checked('the name of a step', name), compute) as never),
+    once: method(scope, (name: string, compute: () => unknown) => {
+      const open = turn();
+      return open.once(checked('the name of a step', name), compute, inputsOf(compute, kind.actor.start, own)) as never;
+    }),
     save: method(scope, (state) => {
       const bytes = encodeState(state);
       if (bytes.length > MAX_STATE_BYTES)
@@ -116,6 +118,11 @@ export function entityOf(scope: EntityScope): Entity<unknown> {
     }),
     get: (protocol, other) => refOf(scope, protocol, other),
   };
+  const own = new Map<unknown, () => unknown>([
+    [entity, () => ({ id, turnId: entity.turnId, state: entity.state })],
+    [context, () => null],
+  ]);
+  return entity;
 }
 
 /** The runtime's context, except that `self` is the entity's durable address, and that its clock continues across workers. */
@@ -124,13 +131,32 @@ export function contextOf(context: Context<never>, scope: EntityScope): Context<
     self: refOf(scope, scope.kind.actor.protocol, scope.id),
     stop: scope.stop,
     clock: scope.clock,
+    after(ms, callback) {
+      let isCleared = false;
+      const fire = beginTimer(ms, () => isCleared);
+      const timer = context.after(ms, () => {
+        if (fire === undefined) return callback();
+        let result: ReturnType<typeof callback> = undefined;
+        fire(() => void (result = callback()));
+        return result;
+      });
+      return {
+        cancel() {
+          isCleared = true;
+          timer.cancel();
+        },
+      };
+    },
     stash() {
       throw new Error('a deployed entity cannot stash a message: keep the work in its state instead');
     },
   };
   // The runtime runs the callbacks of all actors from one queue, which loses their asynchronous context.
-  const bound = (argument: unknown): unknown =>
-    typeof argument === 'function' ? (...args: unknown[]) => scope.within((): unknown => argument(...args)) : argument;
+  function bound(argument: unknown): unknown {
+    if (typeof argument !== 'function') return argument;
+    const { handler, step } = entityContext.getStore() ?? {};
+    return (...args: unknown[]) => scope.within((): unknown => argument(...args), step === undefined ? handler : undefined);
+  }
   return new Proxy(context, {
     get(target, name): unknown {
       const value: unknown = Reflect.get(Object.hasOwn(own, name) ? own : target, name);

@@ -10,7 +10,7 @@ import { blockNetwork } from './block-network.ts';
 import { crashEntityWith, entityContext } from './entity-context.ts';
 import { EntityOutput } from './entity-output.ts';
 import { trackPendingWork } from './pending-work.ts';
-import { attributeRejections } from './stray-errors.ts';
+import { attributeStrayErrors } from './stray-errors.ts';
 import { TurnRunner } from './turn-runner.ts';
 
 /** The program of a deployment in the sandbox: it imports the user's module, and answers each shard with the report of its turns. */
@@ -61,7 +61,7 @@ process.on('uncaughtException', (error) => {
   console.error(error);
   process.exit(1);
 });
-attributeRejections();
+attributeStrayErrors();
 send({ type: 'ready' });
 
 for (;;) {

@@ -1,5 +1,5 @@
 import type { Delivery, Outcome, Progress, Step, Turn } from '#contract/deployments/turns.ts';
-import { type Context, defineActor } from '#runtime/actor/actor.ts';
+import { defineActor } from '#runtime/actor/actor.ts';
 import { ActorClosed, ActorCrashed, Refusal } from '#runtime/actor/errors.ts';
 import type { Clock } from '#runtime/actor/host.ts';
 import { firstIssue } from '#runtime/actor/payload-schema.ts';
@@ -15,7 +15,7 @@ import { withParts } from './handler-parts.ts';
 import { decodeValue } from './message-values.ts';
 import { OpenTurn, type TurnHost } from './open-turn.ts';
 import { SavedState } from './saved-state.ts';
-import { defaultsIn, withDefaults } from './schema-defaults.ts';
+import { recordOfOutput, UNCHANGED, withRecordedOutput } from './schema-output.ts';
 import { type Audience, encodeFor } from './turn-parts.ts';
 
 /** Every message is an ask here, so that the end of a tell's handler is known too. */
@@ -59,8 +59,6 @@ export class HostedEntity {
   #state: SavedState | null = null;
   #turn: OpenTurn | null = null;
   #stopsAfterTurn = false;
-  /** Its `start` has read the state, and so may keep it in variables. */
-  #hasCopyOfState = false;
   #queue: Delivery[] = [];
   #isRunning = false;
   #endedTurns: Turn[] = [];
@@ -97,12 +95,12 @@ export class HostedEntity {
   }
 
   /** @param until after this time it begins no further message. Monotonic, ms. */
-  continue({ messages, answers, held }: Step, turnMs: number, until: number): void {
+  continue({ messages, answers, history, held }: Step, turnMs: number, until: number): void {
     this.#turn?.hold(held);
-    if (messages.length === 0) return this.#turn?.answer(answers);
+    if (messages.length === 0) return this.#turn?.answer(answers, history);
     this.#queue = [...messages];
     this.#isRunning = true;
-    void this.#handleAll(answers, turnMs, until);
+    void this.#handleAll(answers, history, turnMs, until);
   }
 
   /**
@@ -153,12 +151,12 @@ export class HostedEntity {
     this.#stop();
   }
 
-  async #handleAll(answers: Step['answers'], turnMs: number, until: number): Promise<void> {
+  async #handleAll(answers: Step['answers'], history: Step['history'], turnMs: number, until: number): Promise<void> {
     const { host, progressed } = this.#worker;
     for (let message = this.#queue.shift(), given = answers; message !== undefined; message = this.#queue.shift(), given = []) {
       const audience = this.#audienceOf(message);
       const turn = new OpenTurn(this.#worker, audience, message, this.saved);
-      turn.answer(given);
+      turn.answer(given, history);
       this.#turn = turn;
       const outcome = await this.#outcomeOf(message, turn, audience, turnMs);
       this.#end(message, turn, outcome);
@@ -173,7 +171,7 @@ export class HostedEntity {
     let onLimit = (): void => {};
     const isOver = new Promise<void>((resolve) => void (onLimit = resolve));
     const limit = this.#worker.host.scheduler.after(turnMs, () => {
-      const cause = turn.heldError;
+      const cause = turn.obstacle;
       turn.fail(new Error(`the turn exceeded its time limit of ${turnMs / 1_000} s`, cause && { cause }));
       onLimit();
     });
@@ -191,7 +189,8 @@ export class HostedEntity {
     return asJson ? (isExact ? 'sdk' : 'json') : 'entity';
   }
 
-  async #handle({ name, payload: text }: Delivery, turn: OpenTurn, audience: Audience, turnMs: number): Promise<Outcome> {
+  async #handle(delivery: Delivery, turn: OpenTurn, audience: Audience, turnMs: number): Promise<Outcome> {
+    const { name, payload: text } = delivery;
     const kind = this.#worker.kinds.get(this.#step.kind);
     if (kind?.actor.protocol.kinds.includes(name) !== true)
       throw new Error(`this version of the deployment has no message '${name}' for the kind ${this.#step.kind}`);
@@ -207,15 +206,9 @@ export class HostedEntity {
       const { message, path } = firstIssue(checked.issues);
       return { type: 'invalid', message: truncated(message), path: truncated(path) };
     }
-    const defaults = defaultsIn(value, checked.value);
-    // Waiting for the stored defaults would cost each turn a commit of its own, and only one with asks or steps needs them.
-    const isNeeded = this.#worker.makesRequests.get(`${this.#step.kind}\0${name}`) !== false;
-    if (defaults !== undefined) turn.setDefaults(defaults);
-    const payload = defaults !== undefined && isNeeded ? withDefaults(checked.value, await turn.storedDefaults()) : checked.value;
+    const payload = schema === undefined ? value : await this.#outputOf(delivery, turn, checked.value);
     if (this.#turn !== turn) throw new Error('the turn has ended while its payload was checked');
     turn.isStarting = this.#ref === null;
-    turn.isWarm = !turn.isStarting;
-    turn.hasReadState = turn.isWarm && this.#hasCopyOfState && audience === 'nobody';
     this.#ref ??= this.#spawn(kind);
     const handled = this.#ref.turn({ name, payload }, { timeoutMs: turnMs + 1_000 });
     this.#worker.handlers.open += 1;
@@ -226,7 +219,6 @@ export class HostedEntity {
           type: 'reply',
           value: audience === 'nobody' ? '' : encodeFor(audience, reply, 'reply'),
           ...(turn.parts.count > 0 && { parts: turn.parts.count }),
-          ...(audience === 'entity' && !turn.hasWaited && !turn.hasEffects && { isRead: true }),
         }),
         (error: unknown): Outcome => {
           if (error instanceof ActorCrashed) throw error.cause;
@@ -236,8 +228,20 @@ export class HostedEntity {
           return { ...refusalOf(error, audience), ...(isTransient && { isTransient }) };
         },
       );
+    const isRead = outcome.type === 'reply' && audience === 'entity' && (await turn.isRead());
     await turn.answered();
-    return outcome;
+    return isRead ? { ...outcome, isRead } : outcome;
+  }
+
+  /** The output of the message's schema, as the first try has got it. */
+  async #outputOf({ name, payload, isRetry }: Delivery, turn: OpenTurn, computed: unknown): Promise<unknown> {
+    const record = recordOfOutput(payload, computed);
+    // A lookup costs a round trip, and only a turn with asks or steps has a record.
+    const mayDiffer = (record !== UNCHANGED || isRetry) && this.#worker.makesRequests.get(`${this.#step.kind}\0${name}`) !== false;
+    const stored = mayDiffer ? await turn.storedOutput() : undefined;
+    const output = stored === undefined ? computed : withRecordedOutput(payload, computed, stored);
+    turn.output = stored === undefined ? record : recordOfOutput(payload, output);
+    return output;
   }
 
   #end({ name }: Delivery, turn: OpenTurn, outcome: Outcome): void {
@@ -246,13 +250,21 @@ export class HostedEntity {
     const message = `${this.#step.kind}\0${name}`;
     if (turn.hasRequests || outcome.type === 'reply') makesRequests.set(message, turn.hasRequests || makesRequests.get(message) === true);
     this.#turn = null;
+    turn.end();
     this.#state?.endTurn();
     if (outcome.type === 'crash' || isDeleted || this.#stopsAfterTurn) this.#stop();
     this.#unreportedLength += JSON.stringify(outcome).length + parts.bytes;
     if (outcome.type === 'crash') {
       this.#logCrash(`while it handled '${name}'`, outcome);
       const { rethrown } = turn;
-      return void this.#endedTurns.push({ outcome, ...(rethrown?.length && { rethrown }), tells: [], timers: [], ...parts.end() });
+      return void this.#endedTurns.push({
+        outcome,
+        ...(rethrown.length > 0 && { rethrown }),
+        ...turn.takeHistory(),
+        tells: [],
+        timers: [],
+        ...parts.end(),
+      });
     }
     const { reused, withdrawn } = turn.takeRequests();
     this.#endedTurns.push({
@@ -282,9 +294,9 @@ export class HostedEntity {
   #spawn(kind: LoadedKind): Ref<typeof Hosted> {
     const { system, kinds, clock, running, as } = this.#worker;
     const own = { crash: (error: unknown) => (this.#ref === ref ? this.crashed(error) : this.#logCrash('after its end', crashOf(error))) };
-    const within = <T>(run: () => T): T => as(this.name, () => entityContext.run(own, run));
+    const within: EntityScope['within'] = (run, handler) =>
+      as(this.name, () => entityContext.run(handler ? { ...own, handler } : own, run));
     this.#state = new SavedState(this.saved);
-    this.#hasCopyOfState = false;
     const scope: EntityScope = {
       kinds,
       kind,
@@ -297,13 +309,6 @@ export class HostedEntity {
         throw new Error(`${this.name} is not handling a message: a deployed entity saves, sends and sets timers only during a turn`);
       },
       rejected: () => void (this.#turn && (this.#turn.mayHaveRejected = true)),
-      readState: () => {
-        const turn = this.#turn;
-        if (this.#ref !== ref || turn === null) return;
-        this.#hasCopyOfState ||= turn.isStarting;
-        // Other turns routinely precede the retry of an ask, but that of a stored message only if it was set aside.
-        turn.hasReadState ||= !turn.isStarting || turn.audience === 'nobody';
-      },
       stop: () => {
         if (this.#ref !== ref) return;
         if (this.#turn === null) this.#stop();
@@ -314,16 +319,15 @@ export class HostedEntity {
       protocol: Hosted,
       ...(kind.actor.supervise && { supervise: kind.actor.supervise }),
       start: async (context) => {
-        const started = await within(() => kind.actor.start(contextOf(context as unknown as Context<never>, scope), entityOf(scope)));
+        const given = contextOf(context, scope);
+        const started = await within(() => kind.actor.start(given, entityOf(scope, given)));
         if (this.#ref === ref && this.#turn !== null) this.#turn.isStarting = false;
         const handlers = started as Readonly<Record<string, (payload: unknown) => unknown>>;
         const missing = kind.actor.protocol.kinds.find((name) => typeof handlers?.[name] !== 'function');
         if (missing !== undefined) throw new MissingHandler(`start returned no handler for '${missing}'`);
         return {
-          turn: ({ name, payload }) => {
-            this.#turn?.watchForWait();
-            return within(() => withParts(handlers[name]?.(payload), () => scope.turn().parts));
-          },
+          turn: ({ name, payload }) =>
+            within(() => withParts(handlers[name]?.(payload), () => scope.turn().parts), this.#turn?.beginHandler()),
         };
       },
     });

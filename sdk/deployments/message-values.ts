@@ -1,5 +1,6 @@
 import { MAX_VALUE_BYTES, PAYLOAD_PREVIEW_LENGTH } from '#contract/deployments/limits.ts';
 import { pathOf } from '#contract/deployments/value-path.ts';
+import { ExactNumber } from '#contract/json-value.ts';
 
 import { classOf, contentsOf, fromClone, toClone } from './exact-values.ts';
 import { previewOf } from './preview.ts';
@@ -50,7 +51,7 @@ export function encodeJson(value: unknown, root: string): string {
     const what = falsified(this[key], converted, Array.isArray(this));
     if (what === undefined) {
       if (typeof converted === 'object' && !places.has(converted)) places.set(converted, { parent: this, key });
-      return converted;
+      return root === 'payload' && Object.is(converted, -0) ? new ExactNumber('-0').toJSON() : converted;
     }
     const keys = [key];
     for (let place = places.get(this); place !== undefined; place = places.get(place.parent)) keys.unshift(place.key);

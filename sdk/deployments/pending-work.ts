@@ -1,11 +1,29 @@
-import { createHook } from 'node:async_hooks';
+import { AsyncLocalStorage, createHook } from 'node:async_hooks';
+import { promiseHooks } from 'node:v8';
 
-import { entityContext } from './entity-context.ts';
+import { beginTimer, entityContext, type RunningHandler } from './entity-context.ts';
 
 /** A timer or a socket, which may be idle; a compressor, which has a `buffer` while it works; or a request with one callback. */
 interface Resource {
   hasRef?(): boolean | undefined;
   readonly buffer?: unknown;
+}
+
+/** Node has no public way to delay the callback of a timer. Clearing the timer sets `_onTimeout` to null. */
+interface Timeout {
+  readonly _idleTimeout: number;
+  _onTimeout: ((...args: unknown[]) => void) | null;
+}
+
+/** Lets the turn decide when the first callback of this timer runs. */
+function putInOrder(timer: Timeout): void {
+  const { _onTimeout: callback, _idleTimeout: ms } = timer;
+  const fire = typeof callback === 'function' && beginTimer(ms, () => timer._onTimeout === null);
+  if (!fire) return;
+  timer._onTimeout = (...args) => {
+    timer._onTimeout = callback;
+    fire(AsyncLocalStorage.bind(() => callback.apply(timer, args)));
+  };
 }
 
 /** What the user's code has started, by async id. */
@@ -14,8 +32,11 @@ const started = new Map<number, { readonly resource: WeakRef<Resource>; hasCalle
 const hook = createHook({
   init(id, type, _trigger, resource) {
     // Older versions of Node ignore `trackPromises`.
-    if (type !== 'PROMISE' && entityContext.getStore() !== undefined)
-      started.set(id, { resource: new WeakRef(resource), hasCalledBack: false });
+    const context = type === 'PROMISE' ? undefined : entityContext.getStore();
+    if (context === undefined) return;
+    started.set(id, { resource: new WeakRef(resource), hasCalledBack: false });
+    if (context.handler !== undefined && !['TickObject', 'Microtask'].includes(type)) context.handler.hasResources = true;
+    if (type === 'Timeout') putInOrder(resource as Timeout);
   },
   after(id) {
     const work = started.get(id);
@@ -30,6 +51,24 @@ function hasPendingWork(): boolean {
     const live = resource.deref();
     if (live === undefined) return false;
     return live.hasRef === undefined ? !hasCalledBack || Boolean(live.buffer) : live.hasRef() === true;
+  });
+}
+
+/** Call it when the handler begins. Resolves before any I/O to whether it has begun anything that continues, such as an unawaited `fetch`. */
+export function leavesWork(handler: RunningHandler): Promise<boolean> {
+  const unsettled = new Set<Promise<unknown>>();
+  const stop = promiseHooks.createHook({
+    init: (promise) => void (entityContext.getStore()?.handler === handler && unsettled.add(promise)),
+    settled: (promise) => void unsettled.delete(promise),
+  });
+  return new Promise((resolve) => {
+    // A tick that a microtask queues runs after all microtasks.
+    queueMicrotask(() =>
+      process.nextTick(() => {
+        stop();
+        resolve(unsettled.size > 0 || handler.hasResources);
+      }),
+    );
   });
 }
 

@@ -58,6 +58,7 @@ export class TurnRunner {
       handlers,
       hasPendingWork: () => system.timers() > handlers.open || hasPendingWork(),
       makesRequests: new Map(),
+      firstAskers: new Map(),
       as,
       log,
       progressed: () => this.#onProgress(),

@@ -72,9 +72,12 @@ describeRealGridUi('deployments', (ui) => {
     expect((await notes.status()).limits).toEqual({ entities: null, bytes: 2 ** 29 });
   });
 
-  it('retries a message, rolls back, and deletes', async () => {
+  it('forces and retries messages, rolls back, and deletes', async () => {
     const page = await ui.open('/deployments/notes?tab=versions');
-    await page.getByRole('button', { name: /^Retry message/ }).click();
+    await page.getByRole('button', { name: /^Force message/ }).click();
+    const forced = page.waitForRequest(/\/retry\/\d+\?.*force=true/);
+    await page.getByRole('button', { name: 'Force the retry' }).click();
+    await forced;
     await expect.poll(async () => (await notes.entity('note', ID)).state).toContain('"isArchived":true');
     await page.getByRole('button', { name: 'Roll back to version 1' }).click();
     await page.getByRole('dialog').getByRole('button', { name: 'Roll back' }).click();

@@ -181,6 +181,7 @@ it('answers plain HTTP with a date as text, 400 for a bad payload, and the detai
   expect(await post('refuse', '{}')).toMatchObject([422, { refusal: 'LIMITED', retryAfterMs: 3_000, fix: 'wait' }]);
   const typed = await grid.corpgrid('deployments', 'call', 'shop', 'order', 'c', 'add', '12345678901234567891');
   expect(typed.stderr).toContain('would be rounded');
+  expect((await grid.corpgrid('deployments', 'call', 'shop', 'order', 'c', 'show', '--', '-0')).stdout).toBe('-0\n');
 });
 
 it('a stray error crashes only the entity that caused it', async () => {

@@ -198,8 +198,8 @@ export const MUTATIONS: readonly KnownMutation[] = [
     world: 'bank',
     seed: 1,
     file: 'sdk/deployments/open-turn.ts',
-    find: "if (outcome.type === 'refusal') {",
-    replace: 'if (true) {',
+    find: "if (known.type !== 'refusal') return known;",
+    replace: '',
   },
   {
     name: 'an entity replies before its turn is committed',

@@ -6,8 +6,7 @@ import { CLI } from '#bin/terminal/cli-name.ts';
 import { limitsText, printDeployment, printDeployments, printEntities, printEntity } from '#bin/terminal/deployment-lines.ts';
 import { EXIT, note, print, printError, printJson, withoutControls } from '#bin/terminal/print.ts';
 import { mayRead } from '#contract/api/owner-check.ts';
-import { INEXACT_NUMBER, inexactNumberIn } from '#contract/deployments/inexact-number.ts';
-import { parseExactJson } from '#contract/inference/exact-json.ts';
+import { INEXACT_NUMBER, inexactNumberInText } from '#contract/deployments/inexact-number.ts';
 import { Refusal } from '#runtime/actor/errors.ts';
 import { GridError, messageOf } from '#runtime/errors.ts';
 import { retrying } from '#sdk/client/follow.ts';
@@ -31,7 +30,7 @@ const handleOf = (name: string, options: Options): Deployment =>
 const printOutcome = (options: Options, json: object, text: string): void => (options.json ? printJson(json) : print(text));
 
 function payloadOf(text: string | undefined): unknown {
-  const inexact = inexactNumberIn(parseExactJson(text ?? ''));
+  const inexact = inexactNumberInText(text ?? '');
   if (inexact !== undefined) throw new GridError('BAD_REQUEST', inexact, INEXACT_NUMBER);
   try {
     return text === undefined ? undefined : JSON.parse(text);

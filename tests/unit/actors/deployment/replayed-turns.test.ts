@@ -1,3 +1,5 @@
+import { stat } from 'node:fs';
+
 import { expect, it } from 'vitest';
 import { z } from 'zod';
 
@@ -7,8 +9,21 @@ import { deployForTest } from '#tests/support/test-deployment.ts';
 /** What a retry takes over from its earlier tries, and what it may do anew. */
 
 const Input = z.object({ items: z.array(z.object({ id: z.string().default(() => crypto.randomUUID()) }).readonly()).optional() });
-const Service = protocol('service', { get: ask<string, string>(), next: ask<void, number>(), take: ask<'idle' | 'saved' | 'later'>() });
-const Job = protocol('job', { run: tell(Input), runNow: ask(Input), add: ask<number>(), read: ask<void, unknown>() });
+const Service = protocol('service', {
+  get: ask<string, string>(),
+  post: ask<'promise' | 'callback'>(),
+  hang: ask(),
+  next: ask<void, number>(),
+  take: ask<'idle' | 'saved' | 'later'>(),
+});
+let serial = 0;
+const Stamped = z.union([
+  z.string().transform((name) => `${name} ${(serial += 1)}`),
+  z.number().transform(() => ({ id: (serial += 1), hook: new URL('https://example.com/') })),
+  z.boolean().transform(() => new URL(`https://example.com/${(serial += 1)}`)),
+  z.array(z.number()).transform((list) => ((serial += 1) % 2 === 0 ? list : list.toReversed())),
+]);
+const Job = protocol('job', { run: tell(Input), stamp: tell(Stamped), runNow: ask(Input), add: ask<number>(), read: ask<void, unknown>() });
 
 interface Try {
   readonly entity: Entity<number>;
@@ -17,7 +32,7 @@ interface Try {
   readonly number: number;
   readonly service: ReturnType<typeof serviceOf>;
   /** The entity's memory, with the state that its `start` has read. */
-  readonly memory: { total: number; currency?: string };
+  readonly memory: { total: number; currency?: string; lazy?: number };
   readonly pause: (ms: number) => Promise<void>;
 }
 
@@ -33,7 +48,9 @@ async function jobs(work: (given: Try) => Promise<unknown>) {
   let takes = 0;
   const service = defineActor({
     protocol: Service,
-    start: (_, entity: Entity<number>) => ({
+    start: (context, entity: Entity<number>) => ({
+      post: (how) => void (how === 'promise' ? new Promise(() => {}) : stat('.', () => {})),
+      hang: () => context.answerLater<void>((reply) => void context.after(1_000, () => reply.resolve())),
       get: (name) => Promise.resolve(name),
       next: () => entity.save((entity.state ?? 0) + 1).then(() => entity.state ?? 0),
       async take(how) {
@@ -55,7 +72,8 @@ async function jobs(work: (given: Try) => Promise<unknown>) {
             reply.resolve();
           }),
         );
-      return { run, runNow: run, add: (n) => entity.save((memory.total += n)), read: () => entity.state };
+      const add = (n: number) => entity.save((memory.lazy = memory.total += n));
+      return { run, runNow: run, stamp: (input) => run(input as never), add, read: () => entity.state };
     },
   });
   const grid = await deployForTest({ service, job });
@@ -79,6 +97,143 @@ it.each([false, true])('gives a race the same winner although its branches ask a
   expect(results).toEqual(['fast']);
 });
 
+it.each<[string, (given: Try) => Promise<unknown>]>([
+  ['a step after a long wait', ({ entity, pause }) => pause(8_000).then(() => entity.once('fast', () => 1))],
+  ['a failed step', ({ entity, pause }) => pause(8_000).then(() => entity.once('fast', () => fail()))],
+  ['a timer', ({ pause }) => pause(8_000)],
+  ['an ask that has timed out', ({ service }) => service.hang(undefined, { timeoutMs: 100 })],
+])('gives a race the same winner if that is %s', async (_, fast) => {
+  const { grid, job, results } = await jobs(async (given) => {
+    const { entity, number, pause } = given;
+    const slow = entity.once('slow', () => pause(10_000)).then(() => 'slow');
+    const winner = await Promise.race([slow, fast(given).then(() => 'fast', () => 'failed')]); // prettier-ignore
+    await slow;
+    const mailed = await entity.once('mail', () => winner);
+    return number === 1 ? fail() : { winner, mailed };
+  });
+  await job.run({});
+  await grid.advance(11_000);
+  await grid.restart();
+  await grid.advance(10_000);
+  expect(results).toMatchObject([{ winner: expect.not.stringContaining('slow') }]);
+  expect(results).toMatchObject([{ mailed: (results[0] as { winner: string }).winner }]);
+});
+
+it('does not let a timer overtake a step because the steps before it are skipped', async () => {
+  const { grid, job, results } = await jobs(async ({ entity, number, pause }) => {
+    const timer = entity.once('wait', () => pause(3_000)).then(() => pause(4_000));
+    const step = pause(5_000).then(() => entity.once('step', () => 'step'));
+    const winner = await Promise.race([timer.then(() => 'timer'), step]);
+    await entity.once('mail', () => winner);
+    return number === 1 ? fail() : winner;
+  });
+  await job.run({});
+  await grid.advance(15_000);
+  expect(results).toEqual(['step']);
+});
+
+it('keeps a replayed step behind a timer of Node that has won against it', async () => {
+  const ended = Promise.withResolvers<unknown>();
+  const { grid, job } = await jobs(async ({ entity, number }) => {
+    const mailed = Promise.withResolvers<string>();
+    const step = entity.once('slow', () => mailed.promise);
+    const winner = await Promise.race([step, new Promise((resolve) => void setTimeout(resolve, 100, 'timer'))]);
+    await entity.once('mail', () => mailed.resolve('step'));
+    await step;
+    return number === 1 ? fail() : ended.resolve(winner);
+  });
+  await job.run({});
+  await expect
+    .poll(() => grid.advance(500).then(() => Promise.race([ended.promise, Promise.resolve('open')])), { timeout: 20_000 })
+    .toBe('timer');
+});
+
+it('gives a retry the result of a step for which its first try has timed out', async () => {
+  const slow = Promise.withResolvers<string>();
+  const { grid, job, results } = await jobs(({ entity, pause }) =>
+    Promise.race([entity.once('slow', () => slow.promise), pause(100).then(() => fail())]),
+  );
+  await job.run({});
+  await grid.advance(500);
+  slow.resolve('done');
+  await grid.advance(3_000);
+  expect(results).toEqual(['done']);
+});
+
+it.each([
+  ['completes', 5_000, ['tax']],
+  ['fails at its time limit', 500_000, []],
+])('%s if a retry leaves out a concurrent read while its worker waits for a timer', async (_, timerMs, expected) => {
+  const { grid, job, results } = await jobs(async ({ entity, number, service, pause }) => {
+    const both = Promise.all([number === 1 && service.get('currency'), entity.once('tax', () => pause(100).then(() => 'tax'))]);
+    const winner = await Promise.race([both.then(([, tax]) => tax), pause(timerMs).then(() => 'timeout')]);
+    return number === 1 ? fail() : winner;
+  });
+  await job.add(1);
+  await job.run({});
+  await grid.advance(61_000);
+  const cause = expected.length === 0 ? /time limit.*ended before the step 'tax'/s : /mail service/;
+  expect([results, (await grid.entity('job', 'a')).lastCrash?.error]).toEqual([expected, expect.stringMatching(cause)]);
+});
+
+it('takes the same fallback after its step was interrupted', async () => {
+  const { grid, job, results } = await jobs(({ entity, number }) =>
+    entity
+      .once('primary', () => (number === 1 ? fail() : 'primary'))
+      .catch(() => entity.once('fallback', () => (number === 1 ? new Promise(() => {}) : 'fallback'))),
+  );
+  await job.run({});
+  await grid.advance(100);
+  await grid.restart();
+  await grid.advance(3_000);
+  expect(results).toEqual(['fallback']);
+});
+
+it('runs a failed step again if its fallback has failed too', async () => {
+  const { grid, job, results } = await jobs(({ entity, number }) =>
+    entity.once('primary', () => (number === 1 ? fail() : 'primary')).catch(() => entity.once('fallback', () => fail())),
+  );
+  await job.run({});
+  await grid.advance(3_000);
+  expect(results).toEqual(['primary']);
+});
+
+it('runs no step twice whose result does not fit into the same report as the others', async () => {
+  let runs = 0;
+  const { job, results } = await jobs(({ entity }) =>
+    Promise.all(Array.from({ length: 12 }, (_, n) => entity.once(String(n), () => ((runs += 1), 'x'.repeat(200_000))))),
+  );
+  await job.runNow({});
+  expect([results.length, runs]).toEqual([1, 12]);
+});
+
+it.each(['promise', 'callback'] as const)('does not take an ask for a read if its handler has left a %s', async (how) => {
+  const { grid, job } = await jobs(async ({ number, service }) => number === 1 && service.post(how).then(() => fail()));
+  await job.run({});
+  await grid.advance(5_000);
+  expect(await grid.setAside()).toMatchObject([{ error: expect.stringContaining("has left out the ask of service/s 'post'") }]);
+});
+
+it.each(['text', 1, [1, 2], [3, 4]])('gives each try the same output of a random transform of %j', async (payload) => {
+  const seen: unknown[] = [];
+  const { grid, job } = await jobs(async ({ entity, input, number }) => {
+    seen.push(input);
+    await entity.once('charge', () => 1);
+    return number === 1 && fail();
+  });
+  serial = Array.isArray(payload) && payload[0] === 1 ? 1 : 0;
+  await job.stamp(payload as never);
+  await grid.advance(3_000);
+  expect(seen).toEqual([seen[0], seen[0]]);
+});
+
+it('fails a retry whose random output of a schema cannot be stored', async () => {
+  const { grid, job, results } = await jobs(({ entity, number }) => entity.once('charge', () => 1).then(() => number === 1 && fail()));
+  await job.stamp(true as never);
+  await grid.advance(5_000);
+  expect([results, await grid.setAside()]).toMatchObject([[], [{ error: expect.stringContaining("the schema's output differs") }]]);
+});
+
 it('does not swap the replies of equal asks between branches of different lengths', async () => {
   const { grid, job, results } = await jobs(async ({ entity, number, service, pause }) => {
     const ann = entity.once('ann', () => pause(500)).then(() => service.next());
@@ -93,7 +248,7 @@ it('does not swap the replies of equal asks between branches of different length
 
 it.each([
   ['nothing else', 0, 1_000],
-  ['a timer', 50_000, 7_000],
+  ['a timer', 50_000, 1_000],
 ])('completes a retry that asks in another order while its worker waits for %s', async (_, timerMs, ms) => {
   const { grid, job, results } = await jobs(async ({ number, service, pause }) => {
     void pause(timerMs);
@@ -178,12 +333,49 @@ it('lets a retry leave out a read that the module has cached', async () => {
   expect(results).toEqual(['currency']);
 });
 
-it('does not commit a stale step that has read the state through a variable', async () => {
-  const { grid, job } = await jobs(async ({ entity, number, memory }) => {
-    const total = await entity.once('add', () => memory.total + 1).catch(() => -1);
-    return number <= 5 ? fail() : entity.save(total);
+class Ledger {
+  readonly #total: number;
+
+  constructor(total: number) {
+    this.#total = total;
+  }
+
+  plus(amount: number): number {
+    return this.#total + amount;
+  }
+}
+
+const getterOf = (value: number) => () => value;
+const totalOf = (entity: Entity<number>): number => entity.state ?? 0;
+
+it.each<[string, (given: Try) => () => number]>([
+  ['nothing', () => () => 1],
+  ['its payload', ({ input }) => () => input.items?.length ?? 1], // prettier-ignore
+  ['the id of its turn', ({ entity }) => () => Math.sign(entity.turnId.length)], // prettier-ignore
+  ['another part of the memory', ({ memory }) => ((memory.currency = 'E'), () => memory.currency?.length ?? 0)],
+])('replays a step that uses %s, although other turns have changed the state', async (_, computeOf) => {
+  const { grid, job } = await jobs(async (given) => {
+    const total = totalOf(given.entity) + (await given.entity.once('add', computeOf(given)));
+    return given.number <= 5 ? fail() : given.entity.save(total);
   });
-  await job.read();
+  await job.run({});
+  await job.add(100);
+  await grid.retryAll();
+  expect(await job.read()).toBe(101);
+});
+
+it.each<[string, (given: Try) => () => number]>([
+  ['a variable of `start`', ({ memory }) => () => memory.total + 1], // prettier-ignore
+  ['a variable of an earlier turn', ({ entity, memory }) => () => (memory.lazy ??= totalOf(entity)) + 1], // prettier-ignore
+  ['a closure', ({ entity }) => ((get) => () => get() + 1)(getterOf(totalOf(entity)))], // prettier-ignore
+  ['a private field', ({ entity }) => ((ledger) => () => ledger.plus(1))(new Ledger(totalOf(entity)))], // prettier-ignore
+  ['a bound method', ({ entity }) => Ledger.prototype.plus.bind(new Ledger(totalOf(entity)), 1)],
+])('does not commit a stale step that has read the state through %s', async (_, computeOf) => {
+  const { grid, job } = await jobs(async (given) => {
+    const total = await given.entity.once('add', computeOf(given)).catch(() => -1);
+    return given.number <= 5 ? fail() : given.entity.save(total);
+  });
+  await job.add(0);
   await job.run({});
   await job.add(100);
   await grid.retryAll();
@@ -197,7 +389,7 @@ it('does not commit a stale step that has read the state through a variable', as
 it.each<[string, (given: Try) => Promise<unknown>]>([
   ['leaves out an ask', ({ number, service }) => (number === 1 ? service.next().then(() => fail()) : Promise.resolve())],
   ['changes an ask', ({ entity, number }) => entity.get(Job, 'b').add(number).then(() => number === 1 && fail())], // prettier-ignore
-  ['has a stale step', ({ entity, number }) => entity.once('charge', () => 1).then(() => number <= 5 && fail())],
+  ['has a stale step', ({ entity, number }) => entity.once('charge', () => entity.state).then(() => number <= 5 && fail())],
 ])('completes a message that %s only with `force`', async (_, work) => {
   const { grid, job, results } = await jobs(work);
   await job.run({});

@@ -1,5 +1,7 @@
 <script lang="ts">
+  import { INEXACT_NUMBER, inexactNumberInText } from '#contract/deployments/inexact-number.ts';
   import type { EntityKind } from '#contract/deployments/turns.ts';
+  import { parseJson } from '#contract/json-value.ts';
   import type { DeploymentAddress } from '#sdk/client/api/deployments.ts';
 
   import { useSession } from '../../app/context.ts';
@@ -26,20 +28,22 @@
   const message = $derived(messages.find((name) => name === draft.message) ?? messages[0] ?? '');
   const optionsOf = (names: readonly string[]) => names.map((value) => ({ value, text: value }));
 
-  function payload(): unknown {
-    try {
-      return draft.payload.trim() === '' ? undefined : JSON.parse(draft.payload);
-    } catch {
+  /** The text is sent as it is, because `JSON.stringify` would change -0. */
+  function payload(): string {
+    const text = draft.payload.trim();
+    if (text !== '' && parseJson(text) === undefined)
       throw new GridProblem({ code: 'BAD_REQUEST', path: 'payload', message: 'this is not valid JSON', fix: 'Put texts and keys in double quotes.' });
-    }
+    const inexact = inexactNumberInText(text);
+    if (inexact !== undefined) throw new GridProblem({ code: 'BAD_REQUEST', message: inexact, ...INEXACT_NUMBER });
+    return text;
   }
 
   async function send(): Promise<void> {
     onreply(null);
-    const calls = [{ message, payload: payload() }];
+    const calls = [{ message, encoded: { text: payload(), asJson: true as const } }];
     const [outcome] = (await http.callEntity(at, entity ?? { kind: kind?.name ?? '', id: draft.id }, { calls, timeoutMs: 30_000 })).outcomes;
     if (outcome?.error) throw new GridProblem(asProblem(outcome.error, UNREACHABLE));
-    onreply(outcome ? JSON.stringify(outcome.reply ?? null, null, 2) : 'There is no reply yet. The message stays in the mailbox.');
+    onreply(outcome ? JSON.stringify(parseJson(outcome.encoded ?? '') ?? null, null, 2) : 'There is no reply yet. The message stays in the mailbox.');
   }
 </script>
 

@@ -20,6 +20,7 @@
   const mayResolve = $derived(may('PUT /api/deployments/:name/retry/:number'));
   const retrying = new Action();
   let confirm: Confirm;
+  let forcing: Confirm;
 
   let left = $state(0);
 
@@ -45,8 +46,9 @@
         <Column name="Payload" title={payload}><code>{payload.slice(0, 200) || DASH}</code></Column>
         <Column name="Error" class="wrap">{error}</Column>
         {#if mayResolve}
-          <Column name="Actions" kind="actions" width="170px">
+          <Column name="Actions" kind="actions" width="250px">
             <Button aria-label="Retry message {number}" busy={retrying.busy} onclick={() => retrying.run(() => http.retryMessage(at, number).then(onchange))}>Retry</Button>
+            <Button aria-label="Force message {number}" onclick={() => forcing.ask(`Force message ${number}?`, () => http.retryMessage(at, number, true).then(onchange))}>Force</Button>
             <Button aria-label="Discard message {number}" onclick={() => confirm.ask(`Discard message ${number}?`, () => http.discardMessage(at, number).then(onchange))}>Discard</Button>
           </Column>
         {/if}
@@ -54,6 +56,9 @@
     </DataTable>
   </Section>
 {/if}
+<Confirm bind:this={forcing} confirm="Force the retry">
+  <p>Its next try may differ from the earlier ones, and uses recorded steps even if the state has changed since. An ask with a new payload is delivered, although the earlier one has taken effect.</p>
+</Confirm>
 <Confirm bind:this={confirm} confirm="Discard the message">
   <p>Its entity will never handle it.</p>
 </Confirm>
