@@ -9,20 +9,23 @@ interface Resource {
   readonly buffer?: unknown;
 }
 
-/** Node has no public way to delay the callback of a timer. Clearing the timer sets `_onTimeout` to null. */
+/** Node has no public way to delay the callback of a timer. Clearing the timer empties `_onTimeout`. */
 interface Timeout {
   readonly _idleTimeout: number;
-  _onTimeout: ((...args: unknown[]) => void) | null;
+  _onTimeout: ((...args: unknown[]) => void) | null | undefined;
 }
 
 /** Lets the turn decide when the first callback of this timer runs. */
 function putInOrder(timer: Timeout): void {
   const { _onTimeout: callback, _idleTimeout: ms } = timer;
-  const fire = typeof callback === 'function' && beginTimer(ms, () => timer._onTimeout === null);
+  const fire = typeof callback === 'function' && beginTimer(ms, () => !timer._onTimeout);
   if (!fire) return;
   timer._onTimeout = (...args) => {
     timer._onTimeout = callback;
-    fire(AsyncLocalStorage.bind(() => callback.apply(timer, args)));
+    const context = entityContext.getStore() ?? {};
+    // The snapshot is a resource itself, which must not count as pending work.
+    const resume = entityContext.exit(() => AsyncLocalStorage.snapshot());
+    fire(() => resume(() => entityContext.run(context, () => callback.apply(timer, args))));
   };
 }
 
@@ -74,6 +77,8 @@ export function leavesWork(handler: RunningHandler): Promise<boolean> {
 
 /** Starts to track the user's code. The result tells whether that has anything that would keep a Node process alive. */
 export function trackPendingWork(): () => boolean {
+  // Node opens these at their first use, and they would then count as the work of that entity.
+  void [process.stdout, process.stderr];
   hook.enable();
   return hasPendingWork;
 }

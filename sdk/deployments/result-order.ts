@@ -204,7 +204,9 @@ export class ResultOrder {
       if (other?.isBlocked() === false && !(other.isTimer && this.#isEnding)) return true;
       if (other === undefined && at > begin && !id.startsWith('t')) missing ??= id;
     }
-    if (missing === undefined) return false;
+    // What followed this timer in the earlier try has come without it, so now the timer may belong to the branch of the missing wait.
+    const isReplaced = wait.isTimer && this.#ready.some(({ id }) => (this.#positions.get(`+${id}`) ?? 0) > this.#endOf(wait));
+    if (missing === undefined || isReplaced) return false;
     this.#missing = missing;
     const mayEnd = (one: Wait): boolean => !one.isTimer && one.deliver === undefined && !one.isBlocked();
     if (!this.#isEnding && ([...this.#open.values()].some(mayEnd) || this.#host.hasPendingWork())) return true;

@@ -182,7 +182,7 @@ export const MUTATIONS: readonly KnownMutation[] = [
     world: 'bank',
     seed: 1,
     file: 'actors/deployment/admission.ts',
-    find: '(this.#pending.get(key) ?? stored.get(key))',
+    find: 'this.#pending.get(key) ?? stored.get(key)',
     replace: 'this.#pending.get(key)',
   },
   {

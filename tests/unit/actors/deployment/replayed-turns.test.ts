@@ -16,6 +16,7 @@ const Service = protocol('service', {
   next: ask<void, number>(),
   take: ask<'idle' | 'saved' | 'later'>(),
 });
+const DAY = 86_400_000;
 let serial = 0;
 const Stamped = z.union([
   z.string().transform((name) => `${name} ${(serial += 1)}`),
@@ -146,6 +147,18 @@ it('keeps a replayed step behind a timer of Node that has won against it', async
   await expect
     .poll(() => grid.advance(500).then(() => Promise.race([ended.promise, Promise.resolve('open')])), { timeout: 20_000 })
     .toBe('timer');
+});
+
+it.each(['Node', 'the actor'])('completes a retry whose branches have swapped their timers of %s', async (owner) => {
+  const { grid, job, results } = await jobs(async ({ number, service, pause }) => {
+    const wait = owner === 'Node' ? (ms: number) => new Promise((resolve) => void setTimeout(resolve, ms)) : pause;
+    void pause(DAY);
+    const delays = number === 1 ? [1, 100] : [100, 1];
+    const replies = await Promise.all(['lamp', 'desk'].map((item, n) => wait(delays[n] ?? 0).then(() => service.get(item))));
+    return number === 1 ? fail() : replies;
+  });
+  await job.run({});
+  await expect.poll(() => grid.advance(100).then(() => results), { timeout: 20_000 }).toEqual([['lamp', 'desk']]);
 });
 
 it('gives a retry the result of a step for which its first try has timed out', async () => {
