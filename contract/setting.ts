@@ -1,5 +1,7 @@
 import { z } from 'zod';
 
+import { isListEdit, listAfter, listChange } from './list-change.ts';
+
 /** A setting of a tenant, pool or machine. Its validation, flag, form field and reference entry follow from this declaration. */
 export interface Setting {
   /** Chooses the parser of the flag's value, and the unit of the form field. */
@@ -36,7 +38,11 @@ export const ON_OFF = { kind: 'onOff', schema: z.enum(['on', 'off']), reset: NON
 export const SWITCH = { kind: 'switch', schema: z.boolean(), checked: true } as const;
 
 type Stored<S extends Setting> = S['kind'] extends YesNo ? z.ZodLiteral<true> : S['schema'];
-type Changed<S extends Setting> = S extends { reset: RegExp } | { kind: Choice } ? z.ZodNullable<S['schema']> : S['schema'];
+type Changed<S extends Setting> = S extends { reset: RegExp } | { kind: Choice }
+  ? z.ZodNullable<S['schema']>
+  : S['schema'] extends z.ZodArray
+    ? ReturnType<typeof listChange<S['schema']>>
+    : S['schema'];
 type StoredShape<T extends Settings> = { [K in keyof T]: z.ZodOptional<Stored<T[K]>> };
 type ChangeShape<T extends Settings> = { [K in keyof T]: z.ZodOptional<Changed<T[K]>> };
 export type ValuesOf<T extends Settings> = { readonly [K in keyof T]?: Readonly<z.infer<Stored<T[K]>>> };
@@ -52,13 +58,18 @@ export function storedShape<T extends Settings>(settings: T): StoredShape<T> {
 
 export function changeShape<T extends Settings>(settings: T): ChangeShape<T> {
   return mapSettings(settings, ({ schema, reset }) =>
-    reset || schema.type === 'enum' ? schema.nullish() : schema.optional(),
+    reset || schema.type === 'enum' ? schema.nullish() : (schema.type === 'array' ? listChange(schema) : schema).optional(),
   ) as ChangeShape<T>;
 }
 
 /** Omitted settings stay unchanged. Null, false and an empty list remove one. */
 export function settingsAfter<V extends object>(before: V, change: { readonly [K in keyof NoInfer<V>]?: unknown }): Partial<V> {
-  const given = Object.entries(change).filter(([, value]) => value !== undefined);
+  const given = Object.entries(change)
+    .filter(([, value]) => value !== undefined)
+    .map(([name, value]) => [
+      name,
+      Array.isArray(value) || isListEdit(value) ? listAfter(Reflect.get(before, name) as string[] | undefined, value) : value,
+    ]);
   const isSet = (value: unknown): boolean => (Array.isArray(value) ? value.length > 0 : value !== null && value !== false);
   return Object.fromEntries(Object.entries({ ...before, ...Object.fromEntries(given) }).filter(([, value]) => isSet(value))) as Partial<V>;
 }

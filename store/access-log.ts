@@ -28,7 +28,13 @@ export interface SignInCodeRow extends Pick<KeySummary, 'tenant' | 'name' | 'rol
   readonly encryptedKey?: string | null;
 }
 
-/** The audit log, and sign-ins to the web UI. */
+export interface RepeatableRequestRow {
+  readonly startedAt: number;
+  /** Null until the request has succeeded. */
+  readonly encryptedResponse: string | null;
+}
+
+/** The audit log, sign-ins to the web UI, and the requests that a client may repeat. */
 export interface AccessLogMethods {
   /** Idempotent: an event whose request id is already stored is skipped. */
   recordAuditEvents(events: readonly NewAuditEvent[]): Promise<void>;
@@ -46,4 +52,8 @@ export interface AccessLogMethods {
    * stay, so that a user who returns weeks later is told that the key has expired.
    */
   pruneSignIns(at: number): Promise<void>;
+  /** Records a request and returns null, to one caller only; the others get its row. First deletes those that started before `since`. */
+  startRequest(hash: string, at: number, since: number): Promise<RepeatableRequestRow | null>;
+  /** Stores the response. Null deletes the request, so that it can start again. */
+  endRequest(hash: string, encryptedResponse: string | null): Promise<void>;
 }

@@ -1,7 +1,6 @@
-import type { LimitsChange } from '#contract/agent/machine-limits.ts';
+import type { ListChange } from '#contract/list-change.ts';
 import { type PoolRules, sortedNames } from '#contract/pools/pool-rules.ts';
-import type { PoolSettingsChange } from '#contract/pools/pool-settings.ts';
-import type { AutoscalerReport, PoolScale } from '#contract/api/pools.ts';
+import type { AutoscalerReport, PoolChange, PoolScale } from '#contract/api/pools.ts';
 
 import type { DeviceRow } from './rows.ts';
 
@@ -23,10 +22,7 @@ export interface SettingsChange {
   readonly name?: string | undefined;
   readonly trusted?: boolean | undefined;
   readonly builder?: boolean | undefined;
-  /** Replaces the pools. */
-  readonly pools?: readonly string[] | undefined;
-  readonly join?: string;
-  readonly leave?: string;
+  readonly pools?: ListChange | undefined;
 }
 
 /** What the grid knows of a pool's autoscaler. Times are ms since 1970. */
@@ -51,22 +47,12 @@ export interface PoolMethods {
   poolSnapshot(known: string): Promise<PoolSnapshot | null>;
   /** Returns false if the pool exists. */
   createPool(name: string, tenants: readonly string[], at: number): Promise<boolean>;
-  /** Returns false if the pool does not exist. */
-  setPoolTenants(name: string, tenants: readonly string[]): Promise<boolean>;
-  /** Returns false if the pool does not exist. */
-  changePoolLimits(name: string, change: LimitsChange): Promise<boolean>;
-  /** Returns false if the pool does not exist. */
-  changePoolSettings(name: string, change: PoolSettingsChange): Promise<boolean>;
+  /** In one transaction. Returns false if the pool does not exist. */
+  changePool(name: string, change: PoolChange): Promise<boolean>;
   /** Devices, tokens and tenants keep referring to the deleted pool's name. Returns false if the pool does not exist. */
   deletePool(name: string): Promise<boolean>;
-  /** Restricts the tenant's work to these pools. An empty list removes the restriction. */
-  bindTenant(tenant: string, pools: readonly string[]): Promise<void>;
   /** Changes all of these devices in one transaction. Unknown ids are ignored. */
   changeDevices(ids: readonly string[], change: SettingsChange): Promise<void>;
-}
-
-export function poolsAfter(before: readonly string[], { pools = before, join, leave }: SettingsChange): string[] {
-  return sortedNames(join === undefined ? pools : [...pools, join]).filter((pool) => pool !== leave);
 }
 
 /** The `pools` field of a row, to be spread into it. It is omitted for an empty list. */

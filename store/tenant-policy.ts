@@ -1,5 +1,6 @@
 import type { TenantSummary } from '#contract/api/tenant-policy.ts';
 import type { TenantStorage } from '#contract/data/storage.ts';
+import type { ListChange } from '#contract/list-change.ts';
 import type { ObjectRef } from '#contract/primitives.ts';
 import { settingsAfter } from '#contract/setting.ts';
 
@@ -8,6 +9,12 @@ import type { StoredTarget } from './notices.ts';
 
 /** A tenant's quotas, and its share of a full grid. */
 export type TenantPolicy = Omit<TenantSummary, 'name' | 'pools' | 'notify'> & { readonly notify?: readonly StoredTarget[] };
+
+/** Omitted fields stay, and null restores a default. `pools` restricts the tenant's work to them, unless the list is empty. */
+export type TenantChange = { readonly [K in keyof Omit<TenantPolicy, 'allowHosts'>]?: TenantPolicy[K] | null | false | undefined } & {
+  readonly allowHosts?: ListChange | undefined;
+  readonly pools?: ListChange | undefined;
+};
 
 export const DEFAULT_POLICY: TenantPolicy = { weight: 1, maxRunning: null, maxGpus: null };
 
@@ -21,8 +28,8 @@ export type HandOverCounts = Readonly<Record<'jobs' | 'batches' | 'files', numbe
 
 /** Tenant policies. A tenant without a stored policy has the default. */
 export interface TenantMethods extends StorageMethods, JobLimitMethods {
-  /** Of a stored policy it replaces only the `changed` fields, by default all, so that simultaneous changes of other fields stay. */
-  setTenantPolicy(tenant: string, policy: TenantPolicy, at: number, changed?: readonly string[]): Promise<void>;
+  /** Creates or changes the tenant in one transaction, and returns its policy. */
+  setTenantPolicy(tenant: string, change: TenantChange, at: number): Promise<TenantPolicy>;
   /** The policies of all known tenants, by name. */
   tenantPolicies(): Promise<ReadonlyMap<string, TenantPolicy>>;
   /**

@@ -170,6 +170,7 @@ export const modelDownloadActor = defineActor({
       },
       pulls: () => pulls.all,
       cancel: (id) => pulls.cancel(id),
+      dismiss: (id) => pulls.dismiss(id),
       inspect: (wanted) => answerWhenDone(context, inspect(wanted), (model) => model),
       add: (wanted) => answerWhenDone(context, registry.addUploaded(wanted), (row) => row),
       async remove(name) {

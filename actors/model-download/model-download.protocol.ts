@@ -25,6 +25,8 @@ export const ModelDownloadProtocol = protocol('hub', {
   pulls: ask<void, PullReport[]>(),
   /** Stops a running pull and deletes its partial files. Null if there is no such pull. */
   cancel: ask<string, PullReport | null>(),
+  /** Marks a pull that has ended. Null if there is no such pull. */
+  dismiss: ask<string, PullReport | null>(),
   /** Reads only the header of a remote model. */
   inspect: ask<PreviewModel, RemoteModel>(),
   /** Registers a file that was uploaded to the object store. */

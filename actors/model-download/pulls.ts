@@ -79,6 +79,13 @@ export class Pulls {
     return this.update(id, { cancelled: true, resumesAt: undefined });
   }
 
+  /** Null if there is no such pull. @throws GridError CONFLICT if it is running */
+  dismiss(id: string): PullReport | null {
+    const pull = this.#reports.get(id);
+    if (pull && isRunning(pull)) throw new GridError('CONFLICT', `the pull of ${pull.name} is running`, { fix: 'cancel it first' });
+    return pull ? this.update(id, { dismissed: true }) : null;
+  }
+
   done(id: string, size: number): void {
     this.#cancellers.delete(id);
     // A cancellation that arrives while the model is being registered is too late.

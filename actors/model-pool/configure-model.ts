@@ -1,12 +1,14 @@
 import { SLOW_ASK } from '#actors/ask-deadlines.ts';
 import type { Services } from '#actors/services.ts';
+import { changedList } from '#actors/services/changed-list.ts';
 import { checkLoadable } from '#actors/services/models/model-need.ts';
 import { ownerOfAlias } from '#actors/services/models/name-checks.ts';
 import { requirePools } from '#actors/services/pools/require-pools.ts';
 import { generatesText } from '#contract/inference/model-kind.ts';
 import { DEFAULT_SETTINGS, minReplicasOf, type ModelSettings, SamplingDefaults } from '#contract/inference/model-settings.ts';
-import { type ConfigureModel, UPSTREAM_SIZE } from '#contract/inference/models.ts';
+import { type ConfigureModel, MODEL_LISTS, UPSTREAM_SIZE } from '#contract/inference/models.ts';
 import { areNamesakes } from '#contract/inference/name-rules.ts';
+import { listAfter } from '#contract/list-change.ts';
 import { sortedNames } from '#contract/pools/pool-rules.ts';
 import { refuseWhileUnavailable } from '#runtime/database/connection-errors.ts';
 import { GridError } from '#runtime/errors.ts';
@@ -63,12 +65,15 @@ export async function configureModel(
       fix: 'set it on that server',
     });
   if (change.fallback != null) checkFallback(name, change.fallback, known);
-  await requirePools(store, change.pools, rows.find((row) => row.name === name)?.settings.pools);
+  await requirePools(store, listAfter([], change.pools), rows.find((row) => row.name === name)?.settings.pools);
 
   const settings = await refuseWhileUnavailable(() =>
     store.changeModelSettings(name, (all) => {
-      checkAliases(name, change.aliases ?? [], served, all);
-      return changed(all.find((row) => row.name === name)?.settings ?? DEFAULT_SETTINGS, change, isServer);
+      checkAliases(name, listAfter([], change.aliases), served, all);
+      const before = all.find((row) => row.name === name)?.settings ?? DEFAULT_SETTINGS;
+      const after = changed(before, change, isServer);
+      if (change.aliases !== undefined) checkFallbacksOf(name, before, after, all);
+      return after;
     }),
   );
   models.configured({ name, settings });
@@ -82,12 +87,15 @@ export async function configureModel(
 }
 
 function changed(before: ModelSettings, change: SettingsChange, isServer: boolean): ModelSettings {
-  const { sequences = before.sequences, kvCache = before.kvCache, aliases = before.aliases, keepLoaded = before.keepLoaded } = change;
+  const { sequences = before.sequences, kvCache = before.kvCache, keepLoaded = before.keepLoaded } = change;
   const minReplicas = change.minReplicas ?? minReplicasOf({ ...before, keepLoaded });
   const values = Object.entries({ ...before.sampling, ...change.sampling }).filter(([, value]) => value !== null);
-  const { trustedOnly = before.trustedOnly, sites = before.sites ?? [], pools = before.pools ?? [], split = before.split } = change;
+  const { trustedOnly = before.trustedOnly, split = before.split } = change;
   const { fallback = before.fallback, effort = before.effort, kind = before.kind, contextSize = before.serverContext } = change;
   const { template = before.template, templateVariables = before.templateVariables } = change;
+  const listOf = (name: keyof typeof MODEL_LISTS): string[] => changedList(name, MODEL_LISTS[name], before[name], change[name]);
+  const sites = listOf('sites');
+  const pools = listOf('pools');
   return {
     sequences,
     kvCache,
@@ -98,14 +106,14 @@ function changed(before: ModelSettings, change: SettingsChange, isServer: boolea
     ...(template != null && { template }),
     ...(kind != null && { kind }),
     ...(isServer && typeof contextSize === 'number' && { serverContext: contextSize }),
-    aliases: [...new Set(aliases)],
+    aliases: listOf('aliases'),
     keepLoaded: minReplicas > 0,
     ...(minReplicas > 1 && { minReplicas }),
     ...(fallback != null && { fallback }),
     ...((change.truncate ?? before.truncate) === true && { truncate: true }),
     ...((change.drafts ?? before.drafts) === false && { drafts: false }),
     ...(trustedOnly === true && { trustedOnly }),
-    ...(sites.length > 0 && { sites: [...new Set(sites)] }),
+    ...(sites.length > 0 && { sites }),
     ...(pools.length > 0 && { pools: sortedNames(pools) }),
     ...(split != null && { split }),
     ...(before.base !== undefined && { base: before.base }),
@@ -149,6 +157,16 @@ function checkFallback(name: string, given: string, known: readonly FoundModel[]
   const unfit = known.find((one) => (one === fallback || one.model.name === name) && !generatesText(one.kind));
   if (unfit !== undefined)
     throw refusal(`${unfit.model.name} is a model for ${unfit.kind}`, 'use a fallback only between models that generate text');
+}
+
+/** A fallback may name its model by an alias, and must not come to mean another model. */
+function checkFallbacksOf(name: string, before: ModelSettings, after: ModelSettings, all: readonly ModelSettingsRow[]): void {
+  const refusal = (message: string, of: string): GridError =>
+    new GridError('CONFLICT', message, { path: 'aliases', fix: `change the fallback of ${of} first` });
+  if (after.aliases.includes(after.fallback ?? '')) throw refusal(`${name} cannot be its own fallback`, name);
+  const removed = before.aliases.filter((alias) => !after.aliases.includes(alias));
+  const user = all.find((row) => row.name !== name && removed.includes(row.settings.fallback ?? ''));
+  if (user !== undefined) throw refusal(`the alias ${user.settings.fallback} is the fallback of ${user.name}`, user.name);
 }
 
 function checkAliases(name: string, aliases: readonly string[], served: readonly string[], all: readonly ModelSettingsRow[]): void {

@@ -17,12 +17,16 @@ export function specOfRun(
   idOf: (step: string) => string,
 ): JobSpec {
   const spec = isLiteral ? step : withDate(step, dueText(dueAt, timeZone).slice(0, 10));
-  const { needs, from, run } = spec;
-  const shards = 'outputsOf' in spec.shards ? { ...spec.shards, outputsOf: idOf(spec.shards.outputsOf) } : spec.shards;
   const zone = !isLiteral && lacksZone(spec) && !mayUseWindows(spec) && { TZ: zoneVariable(timeZone) };
   const due = seesDueTime(spec) && { CORPGRID_DUE_AT: `${new Date(dueAt).toISOString().slice(0, 19)}Z` };
-  const env = run === undefined ? spec.env : { ...spec.env, ...zone, ...due };
-  return { ...spec, tenant, schedule: { name, dueAt }, needs: needs?.map(idOf), from: from?.map(idOf), shards, env };
+  const env = spec.run === undefined ? spec.env : { ...spec.env, ...zone, ...due };
+  return { ...withStepIds(spec, idOf), tenant, schedule: { name, dueAt }, env };
+}
+
+/** Replaces the ids by which the job refers to other steps. */
+export function withStepIds(spec: JobSpec, idOf: (step: string) => string): JobSpec {
+  const shards = 'outputsOf' in spec.shards ? { ...spec.shards, outputsOf: idOf(spec.shards.outputsOf) } : spec.shards;
+  return { ...spec, needs: spec.needs?.map(idOf), from: spec.from?.map(idOf), shards };
 }
 
 /** What the runs of this step do not get. */

@@ -1,6 +1,7 @@
 import { z } from 'zod';
 
 import { LimitsChange, MachineLimits } from '../agent/machine-limits.ts';
+import { listChange } from '../list-change.ts';
 import { PoolName, PoolNames } from '../pools/pool-names.ts';
 import { ALL_TENANTS } from '../pools/pool-rules.ts';
 import { POOL_SETTINGS } from '../pools/pool-settings.ts';
@@ -14,7 +15,7 @@ export const MAX_LISTED = 100;
 const Admitted = z.string().refine((name) => name === ALL_TENANTS || TenantName.safeParse(name).success, {
   error: 'expected a tenant name of lower-case letters, digits and -, such as finance, or * for all tenants',
 });
-const Tenants = z.array(Admitted).max(MAX_LISTED);
+export const PoolTenants = z.array(Admitted).max(MAX_LISTED);
 
 /** The body of `POST /api/pools`. */
 export const NewPool = z.strictObject({
@@ -22,7 +23,7 @@ export const NewPool = z.strictObject({
   name: PoolName.refine((name) => name !== 'none' && name !== 'any', {
     error: 'none and any are reserved: choose a name such as finance-pcs',
   }),
-  tenants: Tenants.default([]),
+  tenants: PoolTenants.default([]),
   /** Takes back the devices and enrolment tokens of a deleted pool of this name. Without it, such a name is refused. */
   restore: z.boolean().default(false),
 });
@@ -30,8 +31,8 @@ export type NewPool = z.input<typeof NewPool>;
 
 /** The body of `PUT /api/pools/NAME`. Omitted fields stay unchanged. */
 export const PoolChange = z.strictObject({
-  /** Replaces the tenants that the pool admits. */
-  tenants: Tenants.optional(),
+  /** The tenants that the pool admits. */
+  tenants: listChange(PoolTenants).optional(),
   /** What the grid may take of each of its devices. Where the machine's user or another pool has set a limit too, the stricter applies. */
   limits: LimitsChange.optional(),
   ...changeShape(POOL_SETTINGS),
@@ -46,8 +47,7 @@ export const DeviceChange = z.strictObject({
   name: Label.regex(/^(?=.*\S)\P{Cc}*$/u, 'expected a name on one line, such as finance-pc-7').optional(),
   /** A trusted device decides results alone, and can receive the secrets of every tenant whose work it may have. */
   trusted: z.boolean().optional(),
-  /** Replaces its pools. */
-  pools: PoolNames.optional(),
+  pools: listChange(PoolNames).optional(),
   /** A builder installs the packages and images that the jobs of all tenants ask for. */
   builder: z.boolean().optional(),
 });

@@ -24,6 +24,7 @@ export const SecretChange = z.strictObject({
   tenant: TenantName.optional(),
   owner: PersonName.optional().describe('for admins: the person whose secret it is; default: the caller'),
   shared: z.boolean().optional().describe('whether the jobs of colleagues may use it; default: as before, and for a new secret false'),
+  create: z.boolean().optional().describe('refuse a name that is in use'),
 });
 export type SecretChange = z.infer<typeof SecretChange>;
 

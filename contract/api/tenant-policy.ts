@@ -38,7 +38,7 @@ export const TENANT_SETTINGS = {
     flag: '--storage <size>',
     help: 'maximum stored bytes, such as 500G, or none',
     field: { label: 'Storage quota in GiB', hint: 'Inputs, results, logs, environments, deployments and files.' },
-    audit: 'storage quota in bytes',
+    audit: 'storage quota',
   },
   /** Its retention period. Default: the grid's. */
   keepDays: {
@@ -107,11 +107,12 @@ export const TENANT_SETTINGS = {
 /** The name of a person's keys. */
 export const PersonName = z.string().regex(/^[^\0]{1,300}$/, 'expected the name of a key');
 
-/** The body of `PUT /api/tenants/NAME`. Omitted fields stay unchanged, null restores a default, and a list replaces the stored one. */
+/** The body of `PUT /api/tenants/NAME`. Omitted fields stay unchanged, and null restores a default. */
 export const PolicyChange = z.strictObject({
   ...changeShape(TENANT_SETTINGS),
   /** Replaces the targets that get the notices of all its jobs and schedules. */
   notify: Notify.optional(),
+  create: z.boolean().optional().describe('refuse a name that is in use'),
 });
 export type PolicyChange = z.input<typeof PolicyChange>;
 

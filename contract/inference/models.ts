@@ -4,6 +4,7 @@ import type { ModelPurpose } from '../gguf/gguf-purpose.ts';
 import type { ModelEngine } from '../jobs/requirements.ts';
 import { isTooDeep } from '../json-depth.ts';
 import { isRecord, parseJson } from '../json-value.ts';
+import { listChange } from '../list-change.ts';
 import { PoolNames } from '../pools/pool-names.ts';
 import { DeviceId, Label, OBJECT_LIMIT, ObjectRef, Sha256 } from '../primitives.ts';
 import { AdapterScale } from './adapted-model.ts';
@@ -100,6 +101,8 @@ function areVariables(text: string): boolean {
   return isRecord(value) && !isTooDeep(value) && !Object.keys(value).some((name) => EFFORT_VARIABLES.has(name));
 }
 
+export const MODEL_LISTS = { aliases: z.array(ModelName).max(32), sites: z.array(Label).max(64), pools: PoolNames };
+
 /** A change of a model's settings. What is left out stays; null restores the default. */
 export const ConfigureModel = z.strictObject({
   /** `auto`: chosen again for the devices that are connected now. */
@@ -125,8 +128,7 @@ export const ConfigureModel = z.strictObject({
   effort: z.enum(['none', 'on', ...EFFORT_LEVELS]).nullish(),
   templateVariables: SettingText.refine(areVariables, 'must be a JSON object without the variables that the effort sets').nullish(),
   template: SettingText.min(1).nullish(),
-  /** Replaces all aliases. */
-  aliases: z.array(ModelName).max(32).optional(),
+  aliases: listChange(MODEL_LISTS.aliases).optional(),
   keepLoaded: z.boolean().optional(),
   /** How many replicas stay loaded while the model is idle. It also sets `keepLoaded`. */
   minReplicas: z.number().int().min(0).max(1_000).optional(),
@@ -135,10 +137,10 @@ export const ConfigureModel = z.strictObject({
   /** False turns speculative decoding off. */
   drafts: z.boolean().optional(),
   trustedOnly: z.boolean().optional(),
-  /** Replaces all sites. An empty list permits every site. */
-  sites: z.array(Label).max(64).optional(),
-  /** Replaces the device pools to which the model is limited. An empty list ends the limit. */
-  pools: PoolNames.optional(),
+  /** An empty list permits every site. */
+  sites: listChange(MODEL_LISTS.sites).optional(),
+  /** The device pools to which the model is limited. An empty list ends the limit. */
+  pools: listChange(MODEL_LISTS.pools).optional(),
 });
 export type ConfigureModel = z.infer<typeof ConfigureModel>;
 
@@ -188,6 +190,8 @@ export interface PullReport {
   readonly code?: string;
   /** An administrator has cancelled it. Its state becomes `failed`. */
   readonly cancelled?: true | undefined;
+  /** An admin has hidden it from the web UI. */
+  readonly dismissed?: true;
 }
 
 /** Medians over the last 100 completions per coordinator that ended within 15 minutes. Null: nothing was measured. */

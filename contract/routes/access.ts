@@ -71,7 +71,10 @@ const HexSecret = z.string().regex(CLI_SECRET, 'expected 64 hex digits');
 const CliApproval = Callback.extend({ request: HexSecret });
 const CliSecret = Code.extend({ secret: HexSecret });
 const ByResource = z.object({ name: ResourceName });
-const ResourceCount = z.strictObject({ count: z.number().int().min(0).max(MAX_RESOURCE_COUNT) });
+const ResourceCount = z.strictObject({
+  count: z.number().int().min(0).max(MAX_RESOURCE_COUNT),
+  create: z.boolean().optional().describe('refuse a name that is in use'),
+});
 const ByTenant = z.object({ name: TenantName });
 const Limit = z.number().int().min(1).nullable();
 const PerMinute = z.number().int().min(1).max(0x7fff_ffff).nullable();
@@ -168,6 +171,7 @@ export const ACCESS_ROUTES = {
     params: ByResource,
     body: ResourceCount,
     response: json<ResourceSummary>(),
+    takesIdempotencyKey: true,
     audit: ['settings', 'set/set the counted resource {target}'],
   },
   'DELETE /api/resources/:name': {
@@ -191,6 +195,7 @@ export const ACCESS_ROUTES = {
     params: ByTenant,
     body: PolicyChange,
     response: json<TenantSummary>(),
+    takesIdempotencyKey: true,
     audit: ['settings', 'change/changed the tenant {target}'],
   },
   'POST /api/tenants/:name/hand-over': {
@@ -233,6 +238,7 @@ export const ACCESS_ROUTES = {
     params: BySecret,
     body: SecretChange,
     response: SecretSummary,
+    takesIdempotencyKey: true,
     audit: ['access', 'set/set the secret {target}'],
   },
   'DELETE /api/secrets/:name': {

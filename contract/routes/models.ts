@@ -59,7 +59,6 @@ export const MODEL_MANAGEMENT_ROUTES = {
     body: PullModel,
     status: 202,
     response: json<PullReport>(),
-    takesIdempotencyKey: true,
     audit: ['models', 'pull/pulled the model {created}'],
   },
   'POST /api/models/preview': {
@@ -85,6 +84,14 @@ export const MODEL_MANAGEMENT_ROUTES = {
     params: ByPull,
     response: json<PullReport>(),
     audit: ['models', 'cancel/cancelled the pull of the model {created}'],
+  },
+  'POST /api/models/pulls/:id/dismiss': {
+    id: 'dismissPull',
+    summary: 'Hide a model download that has ended from the web UI',
+    roles: ADMINS,
+    params: ByPull,
+    response: json<PullReport>(),
+    audit: ['models', 'dismiss/dismissed the pull of the model {created}', 'step'],
   },
   'DELETE /api/models/:name': {
     id: 'removeModel',

@@ -31,13 +31,15 @@ export const NewSchedule = z.strictObject({
 export type NewSchedule = z.output<typeof NewSchedule>;
 export type ScheduleOptions = Omit<z.input<typeof NewSchedule>, 'jobs'> & { tenant?: string | undefined };
 
-/** Changes the settings that it names. The schedule keeps its jobs, its files and its key. */
+/** Changes the settings that it names. Without `jobs`, the schedule keeps its jobs, its files and its key. */
 export const ScheduleChange = NewSchedule.pick({ cron: true })
   .extend({
     timeZone: NewSchedule.shape.timeZone.unwrap(),
     missed: NewSchedule.shape.missed.unwrap(),
     overlap: NewSchedule.shape.overlap.unwrap(),
     keep: NewSchedule.shape.keep.nullable().describe('null keeps all runs'),
+    jobs: NewSchedule.shape.jobs.describe('replace its jobs; the schedule then acts for the caller’s key'),
+    replaces: z.string().describe('the id of the only job that `jobs` replace; CONFLICT if someone has replaced it meanwhile'),
   })
   .partial();
 export type ScheduleChange = z.output<typeof ScheduleChange>;

@@ -3,6 +3,7 @@ import { PERSON_SETTINGS } from '#contract/api/job-limits.ts';
 import { type NoticeTarget, targetsText } from '#contract/api/notices.ts';
 import { TENANT_SETTINGS } from '#contract/api/tenant-policy.ts';
 import { isPrivateJob } from '#contract/jobs/private-job.ts';
+import { isListEdit } from '#contract/list-change.ts';
 import { POOL_SETTINGS } from '#contract/pools/pool-settings.ts';
 import type { NewAuditEvent } from '#store/access-log.ts';
 
@@ -78,10 +79,18 @@ const RECORDED_FIELDS = [
   'count',
   'allTenants',
   'shared',
+  'builder',
+  'truncate',
+  'effort',
+  'kind',
+  'entities',
+  'bytes',
   ...Object.keys(PERSON_SETTINGS),
   ...Object.keys(TENANT_SETTINGS),
   ...Object.keys(POOL_SETTINGS),
 ];
+/** Settings with user content, of which only the name is recorded. */
+const NAMED_FIELDS = ['system', 'template', 'templateVariables', 'jobs'];
 /** The most items of a list that is recorded. */
 export const MAX_LISTED = 100;
 const MAX_TEXT_LENGTH = 200;
@@ -97,9 +106,11 @@ export function auditEntry(answered: AnsweredRequest): Omit<NewAuditEvent, 'at'>
   const settings: (readonly [string, unknown])[] = RECORDED_FIELDS.flatMap((field) =>
     isSetting(body[field]) ? [[field, redactValue(body[field])] as const] : [],
   );
-  // The limits of a pool are recorded as settings of their own.
-  for (const [field, value] of Object.entries(action === 'PUT /api/pools/:name' ? fieldsOf(body['limits']) : {}))
-    settings.push([field, redactValue(value)]);
+  // The limits of a pool and a model's sampling are recorded as settings of their own.
+  const isOfSettings = /^PUT \/api\/(models|schedules)\/:name\/settings$/.test(action);
+  const nested = action === 'PUT /api/pools/:name' ? body['limits'] : isOfSettings && body['sampling'];
+  for (const [field, value] of Object.entries(fieldsOf(nested))) settings.push([field, redactValue(value)]);
+  for (const field of isOfSettings ? NAMED_FIELDS : []) if (body[field] !== undefined) settings.push([field, 'changed']);
   if (action === 'POST /api/jobs/:id/publish' && status < 400) settings.push(['ports', String(body['ports'])]);
   if (/^POST \/api\/jobs\/:id\/(exec|publish)$/.test(action) && status < 400)
     settings.push(['shard', response['shard']], ['device', response['deviceName']]);
@@ -154,11 +165,13 @@ function fieldsOf(value: unknown): Fields {
 }
 
 function isSetting(value: unknown): boolean {
+  if (isListEdit(value)) return isSetting(value.add) && isSetting(value.remove);
   if (Array.isArray(value)) return value.length <= MAX_LISTED && value.every((item) => typeof item === 'string');
   return value === null || ['string', 'number', 'boolean'].includes(typeof value);
 }
 
 function redactValue(value: unknown): unknown {
+  if (isListEdit(value)) return [...value.add.map((item) => `+${item}`), ...value.remove.map((item) => `−${item}`)].map(redactValue);
   if (Array.isArray(value)) return value.map(redactValue);
   return typeof value === 'string' ? redactText(value) : value;
 }

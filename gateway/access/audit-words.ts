@@ -2,6 +2,7 @@ import { MACHINE_SETTINGS } from '#contract/agent/machine-limits.ts';
 import type { AuditEvent } from '#contract/api/access.ts';
 import type { AuditAct } from '#contract/api/audit-acts.ts';
 import { TENANT_SETTINGS } from '#contract/api/tenant-policy.ts';
+import { sizeText } from '#contract/data/size-text.ts';
 import { POOL_SETTINGS } from '#contract/pools/pool-settings.ts';
 import { mapSettings } from '#contract/setting.ts';
 
@@ -26,6 +27,7 @@ const LABELS: Readonly<Record<string, string | null | undefined>> = {
   ttlSeconds: 'valid for',
   graceSeconds: 'grace period',
   ...mapSettings({ ...TENANT_SETTINGS, ...POOL_SETTINGS, ...MACHINE_SETTINGS }, ({ audit }) => audit),
+  system: 'system prompt',
   kvCache: 'KV cache',
   coreHour: 'per core-hour',
   gpuHour: 'per GPU-hour',
@@ -92,6 +94,7 @@ function settingsText({ details, tenant }: AuditEvent, name: string | null, name
   function valueText(field: string, value: unknown): string {
     if (Array.isArray(value)) return value.map((one) => valueText(field, one)).join(', ') || 'none';
     if (typeof value === 'boolean') return value ? 'yes' : 'no';
+    if (typeof value === 'number' && field === 'storageBytes') return sizeText(value);
     if (typeof value === 'number') return field.endsWith('Seconds') ? secondsText(value) : String(value);
     if (typeof value !== 'string') return 'none';
     return (field.startsWith('device') ? (recordedName(details, value) ?? names.device.get(value)) : undefined) ?? shortId(value);

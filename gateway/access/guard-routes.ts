@@ -9,6 +9,7 @@ import type { Store } from '#store/store.ts';
 
 import type { GatewayArgs } from '../context.ts';
 import { clientAddress } from '../http/client-address.ts';
+import { REPLAYED_HEADER } from '../http/repeated-requests.ts';
 import { bearerOf, whenClosed } from '../http/requests.ts';
 import { routeNameOf } from '../http/router.ts';
 import { type AnsweredRequest, MAX_LISTED } from './audit-entry.ts';
@@ -34,7 +35,7 @@ export function guardRoutes(app: FastifyInstance, args: GatewayArgs, audit: Audi
 
   function record(request: FastifyRequest, reply: FastifyReply): void {
     const { action, by, response, ...rest } = pendingEntries.get(request) ?? {};
-    if (action === undefined) return;
+    if (action === undefined || reply.hasHeader(REPLAYED_HEADER)) return;
     pendingEntries.delete(request);
     audit.record({
       ...rest,
@@ -48,11 +49,11 @@ export function guardRoutes(app: FastifyInstance, args: GatewayArgs, audit: Audi
     });
   }
 
-  async function check(action: string, key: string, pending: PendingEntry | undefined): Promise<void> {
+  async function check(action: string, key: string, pending: PendingEntry | undefined, query: unknown): Promise<void> {
     const by = await tenants.authenticate(key, ASK);
     // The route refuses an unknown key.
     if (by === null) return;
-    if (pending !== undefined) Object.assign(pending, { by, owner: await ownerOf(services.store, by, action, pending.parameter) });
+    if (pending !== undefined) Object.assign(pending, { by, owner: await ownerOf(services.store, by, action, pending.parameter, query) });
     if (pending?.parameter !== undefined)
       pending.names = await namesOf(services.store, by, phraseOf(action)?.names, [pending.parameter]).catch(() => ({}));
     const refusal = denial(by, action);
@@ -75,7 +76,7 @@ export function guardRoutes(app: FastifyInstance, args: GatewayArgs, audit: Audi
     if (key === undefined) return done();
     const cached = pending === undefined ? knownKeys.find(key, host.clock.now()) : undefined;
     if (cached !== undefined) return done(denial(cached, action));
-    check(action, key, pending).then(() => done(), done);
+    check(action, key, pending, request.query).then(() => done(), done);
   });
   app.addHook('preHandler', (request, _reply, done) => {
     const pending = pendingEntries.get(request);
@@ -97,9 +98,10 @@ export function guardRoutes(app: FastifyInstance, args: GatewayArgs, audit: Audi
   });
 }
 
-/** The tenant whose job, environment, key or policy an admin is about to change. It is looked up first, because the request may delete it. */
-async function ownerOf(store: Store, by: Principal, action: string, id: string | undefined): Promise<string | undefined> {
+/** The tenant whose job, deployment, environment, key or policy an admin is about to change. It is looked up first, because the request may delete it. */
+async function ownerOf(store: Store, by: Principal, action: string, id: string | undefined, query: unknown): Promise<string | undefined> {
   if (by.role !== 'admin' || id === undefined) return undefined;
+  if (action.includes(' /api/deployments/:name')) return TenantName.safeParse((query as { tenant?: unknown }).tenant ?? by.tenant).data;
   if (action.includes(' /api/jobs/:id')) return JobId.safeParse(id).success ? (await store.findJob(id))?.tenant : undefined;
   if (action.includes(' /api/environments/:id'))
     return Sha256.safeParse(id).success ? (await store.findEnvironment(id))?.tenant : undefined;

@@ -8,7 +8,7 @@ import { NO_KEY, type ParamsIn, type ResponseOf, type Route, type Sendable } fro
 import { type DeclaredRoutes, ROUTES } from '../access/actions.ts';
 import { denial } from '../access/permissions.ts';
 import type { GatewayArgs } from '../context.ts';
-import { handlingOnce } from './repeated-requests.ts';
+import { handleOnce, REPLAYED_HEADER } from './repeated-requests.ts';
 import { callerOf, parse, tenantScope } from './requests.ts';
 
 type RouteName = keyof DeclaredRoutes;
@@ -38,8 +38,10 @@ export type Serve = <Name extends RouteName>(
   options?: RouteShorthandOptions,
 ) => void;
 
-export function createRouter(app: FastifyInstance, args: Pick<GatewayArgs, 'tenants' | 'knownKeys' | 'host' | 'jobOwners'>): Serve {
-  const once = handlingOnce(args.host.clock);
+export function createRouter(
+  app: FastifyInstance,
+  args: Pick<GatewayArgs, 'tenants' | 'knownKeys' | 'host' | 'jobOwners' | 'services'>,
+): Serve {
   return (name, handle, options) => {
     const route = ROUTES.get(name) as Route;
     const [method = '', url = ''] = name.split(' ');
@@ -57,7 +59,9 @@ export function createRouter(app: FastifyInstance, args: Pick<GatewayArgs, 'tena
       if (route.status !== undefined) void reply.code(route.status);
       const run = (): unknown =>
         (handle as (checked: unknown) => unknown)({ by, scope: by && tenantScope(by), params, query, body, request, reply });
-      const result = route.takesIdempotencyKey && by !== undefined ? once(request, by.keyId, run) : run();
+      const result = route.takesIdempotencyKey
+        ? handleOnce(args.services.store, request, args.host.clock.wall(), run, () => void reply.header(REPLAYED_HEADER, 'true'))
+        : run();
       return by?.models !== undefined && /^\/api\/(jobs|models)/.test(url) ? hideModels(await result, by.models, '') : result;
     }
 

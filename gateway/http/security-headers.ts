@@ -27,6 +27,8 @@ export const UI_HEADERS = {
 /** Adds the headers that every response has. A route may have set a content security policy of its own. */
 export function addSecurityHeaders(request: FastifyRequest, reply: FastifyReply, tls: ServerTls | undefined): void {
   void reply.header('x-content-type-options', 'nosniff').header(LEVEL_HEADER, LEVEL);
+  // A browser's cache ignores the API key, and outlasts a sign-out.
+  if (!reply.hasHeader('cache-control')) void reply.header('cache-control', 'no-store');
   if (!reply.hasHeader('content-security-policy')) void reply.header('content-security-policy', DATA_POLICY);
   // HSTS covers every port of a host, and makes browsers refuse a self-signed certificate without offering an exception.
   if (tls?.isSelfSigned === false && request.port === null) void reply.header('strict-transport-security', 'max-age=31536000');

@@ -26,7 +26,7 @@ import type { Store } from '#store/store.ts';
 import type { GatewayArgs } from '../context.ts';
 import { untilClosed, whenClosed } from '../http/requests.ts';
 import type { Serve } from '../http/router.ts';
-import { firstStepOf } from './schedule-routes.ts';
+import { stepsOf } from './schedule-routes.ts';
 
 const MAX_PARALLEL_READS = 16;
 const MAX_CACHED_SESSIONS = 64;
@@ -60,7 +60,12 @@ function inputRoutes(serve: Serve, store: Store, send: (reply: FastifyReply, sen
   );
 
   serve('GET /api/schedules/:name/input', async (checked) =>
-    sendInput(checked.reply, 'the schedule', admittedObjectsOf(await firstStepOf(store, checked)), checked.query.sha256),
+    sendInput(
+      checked.reply,
+      'the schedule',
+      (await stepsOf(store, checked)).flatMap((step) => admittedObjectsOf(step)),
+      checked.query.sha256,
+    ),
   );
 }
 

@@ -1,10 +1,12 @@
 import type { JobLimitsChange, ResourceSummary } from '#contract/api/job-limits.ts';
+import type { KeyLimits } from '#contract/api/usage.ts';
 import { isVisibleTo } from '#contract/jobs/private-job.ts';
 import { GridError } from '#runtime/errors.ts';
 import type { ApiKeyRow } from '#store/rows.ts';
 import { countedAttempts, type LimitedJob } from '#store/rules/quota.ts';
 
 import type { GatewayArgs } from '../context.ts';
+import { nameInUse } from '../http/requests.ts';
 import type { Serve } from '../http/router.ts';
 
 const amountOf = ({ uses = {} }: LimitedJob, name: string): number => (Object.hasOwn(uses, name) ? (uses[name] ?? 0) : 0);
@@ -19,8 +21,8 @@ export function limitRoutes(serve: Serve, { services, placement, jobs, host }: G
   }
 
   /** Returns the number of jobs whose priority was lowered. */
-  async function limitJobs(key: ApiKeyRow, change: JobLimitsChange): Promise<number> {
-    const lowered = await services.store.changePersonLimits(key, change);
+  async function limitJobs(key: ApiKeyRow, change: JobLimitsChange, rates?: Partial<KeyLimits>): Promise<number> {
+    const lowered = await services.store.changePersonLimits(key, change, rates && { ...rates, key: key.id });
     // This only informs the jobs' actors. A job may have ended meanwhile, and placement also reads priorities from the store.
     for (const job of lowered) await jobs.setPriority(job, change.maxPriority ?? 0, null).catch(() => {});
     placement.policiesChanged();
@@ -37,8 +39,7 @@ export function limitRoutes(serve: Serve, { services, placement, jobs, host }: G
 
   serve('PATCH /api/keys/:id/limits', async ({ params, body: { maxPriority, maxCores, ...rates } }) => {
     const key = await keyNamed(params.id);
-    if (maxPriority !== undefined || maxCores !== undefined) await limitJobs(key, { maxPriority, maxCores });
-    if (Object.keys(rates).length > 0) await services.store.setKeyLimits(key.id, rates);
+    await limitJobs(key, { maxPriority, maxCores }, rates);
     return services.store.keyLimits(key.id);
   });
 
@@ -65,7 +66,8 @@ export function limitRoutes(serve: Serve, { services, placement, jobs, host }: G
     return Promise.all(Array.from(await services.store.countedResources(), ([name, count]) => summaryOf(name, count, users, scope)));
   });
 
-  serve('PUT /api/resources/:name', async ({ params: { name }, body: { count } }) => {
+  serve('PUT /api/resources/:name', async ({ params: { name }, body: { count, create } }) => {
+    if (create && (await services.store.countedResources()).has(name)) throw nameInUse(`resource ${name}`);
     await services.store.setCountedResource(name, count);
     placement.policiesChanged();
     return summaryOf(name, count, await services.store.resourceUsers(host.clock.wall()), null);

@@ -1,3 +1,4 @@
+import { listAfter } from '#contract/list-change.ts';
 import { ALL_TENANTS } from '#contract/pools/pool-rules.ts';
 import { GridError } from '#runtime/errors.ts';
 
@@ -29,7 +30,7 @@ export function poolRoutes(serve: Serve, args: GatewayArgs): void {
     requireTenants(wanted.name, wanted.tenants).then(() => pools.create(wanted.name, wanted.tenants, wanted.restore)),
   );
   serve('PUT /api/pools/:name', ({ params, body }) =>
-    requireTenants(params.name, body.tenants).then(() => pools.change(params.name, body)),
+    requireTenants(params.name, listAfter([], body.tenants)).then(() => pools.change(params.name, body)),
   );
   serve('DELETE /api/pools/:name', ({ params }) => pools.delete(params.name));
   serve('POST /api/pools/:name/add', ({ params, body }) => pools.add(params.name, body.devices));

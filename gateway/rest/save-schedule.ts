@@ -1,7 +1,8 @@
+import { shareObjects } from '#actors/job/job-objects.ts';
 import { checkPools } from '#actors/job/job-pools.ts';
 import { admitSpec } from '#actors/job/submission-service.ts';
 import { firstDue, withVixieDays } from '#actors/schedule/due-times.ts';
-import { stepWarnings, usesDate } from '#actors/schedule/run-spec.ts';
+import { stepWarnings, usesDate, withStepIds } from '#actors/schedule/run-spec.ts';
 import type { Services } from '#actors/services.ts';
 import { storeTargets } from '#actors/services/notices/targets.ts';
 import { claimingOf } from '#actors/services/ownership/claim-objects.ts';
@@ -14,24 +15,36 @@ import { MAX_SCHEDULES, type NewSchedule, type ScheduleChange } from '#contract/
 import { GridError } from '#runtime/errors.ts';
 import type { ScheduleRow, ScheduleStep } from '#store/schedules/schedules.ts';
 
-type Order = NewSchedule & Pick<ScheduleRow, 'id' | 'tenant' | 'name'>;
+interface Order extends NewSchedule, Pick<ScheduleRow, 'id' | 'tenant' | 'name'> {
+  /** The revision from which the order was derived. */
+  readonly basedOn?: number;
+  /** Some of the jobs are those of another person. */
+  readonly isBySubmitter?: boolean;
+}
 
 /** Checks a schedule as a submission of its jobs would be checked, and stores it. @throws GridError also BAD_REQUEST, CONFLICT */
 export async function saveSchedule(services: Services, order: Order, by: Principal, at: number): Promise<ScheduleRow> {
   const { store } = services;
-  const { jobs, replace, ...settings } = order;
+  const { jobs, replace, basedOn, isBySubmitter, ...settings } = order;
   // No later run does the work of a dropped one if each works on its own day.
   const missed = order.missed ?? (order.overlap !== 'skip' && jobs.some(({ spec }) => usesDate(spec)) ? 'all' : 'once');
   const overlap = order.overlap ?? (missed === 'all' ? 'wait' : 'skip');
   const { tenant, name } = order;
-  const { cron, timeZone, first } = checkTimes({ ...order, missed, overlap }, { timeZone: 'UTC' }, at);
   const others = await store.listSchedules({ tenant });
   const old = others.find((row) => row.name === name);
+  if (basedOn !== undefined && basedOn !== old?.revision) throw busy(name);
+  const before = { cron: basedOn === undefined ? undefined : old?.cron, timeZone: 'UTC' };
+  const { cron, timeZone, first } = checkTimes({ ...order, missed, overlap }, before, at);
   const steps = await checkSteps(services, order, by, at, (old && (await store.scheduleSteps(old))) ?? []);
   let found = await store.findApiKey(by.keyId);
   // A session from a sign-in link stands for the key that asked for the link, so that the schedule outlasts the session.
   while (found?.session === true && found.issuedBy !== undefined) found = await store.findApiKey(found.issuedBy);
-  const key = { id: found?.id ?? by.keyId, name: found?.name ?? by.name, expiresAt: found?.expiresAt ?? null };
+  const key = {
+    id: found?.id ?? by.keyId,
+    name: found?.name ?? by.name,
+    expiresAt: found?.expiresAt ?? null,
+    ...(isBySubmitter && { isBySubmitter }),
+  };
   if (old === undefined && others.length >= MAX_SCHEDULES)
     throw new GridError('CONFLICT', `the tenant ${tenant} has ${MAX_SCHEDULES} schedules, which is the limit`, { fix: 'delete one' });
   if (old !== undefined && !(replace && mayChange(by, old.key.name))) {
@@ -52,6 +65,36 @@ export async function saveSchedule(services: Services, order: Order, by: Princip
   const row = { ...settings, ...derived, id, revision: revision + 1, overlap, key, targets, state, nextAt, reason: null, lastRun };
   if (old?.state !== 'starting' && (await store.saveSchedule(row, { steps }))) return row;
   throw busy(name);
+}
+
+/** Replaces all jobs, or the one that `replaces` names. The other jobs, and the settings that the change omits, stay. @throws GridError */
+export async function replaceJobs(
+  services: Services,
+  old: ScheduleRow,
+  change: ScheduleChange,
+  by: Principal,
+  at: number,
+): Promise<ScheduleRow> {
+  const { jobs: given = [], replaces, cron = old.cron, missed = old.missed, overlap = old.overlap, keep = old.keep } = change;
+  const { id, tenant, name } = old;
+  const steps = replaces === undefined ? [] : await services.store.scheduleSteps(old);
+  if (steps === null) throw busy(name);
+  if (replaces !== undefined && !steps.some((step) => step.id === replaces)) {
+    const fix = 'reload the page, or read the schedule again, and make your change to the present job';
+    throw new GridError('CONFLICT', `someone has changed this job of the schedule ${name} meanwhile`, { fix });
+  }
+  const others = steps.filter((step) => step.id !== replaces);
+  for (const step of others) await shareObjects(services.store, { ...step, tenant }, by, at);
+  const idOf = (step: string): string => (step === replaces ? (given.at(-1)?.id ?? step) : step);
+  const jobs = steps.flatMap((step) =>
+    step.id === replaces
+      ? given
+      : { id: step.id, spec: withStepIds(step.spec, idOf), notify: [{ to: `job:${step.id}`, on: 'end' as const }] },
+  );
+  const timeZone = change.timeZone ?? CRON_ZONE.exec(cron)?.[1] ?? old.timeZone;
+  const isBySubmitter = others.length > 0 && (old.key.isBySubmitter ?? (await services.store.findApiKey(old.key.id))?.role !== 'admin');
+  const settings = { id, tenant, name, cron, timeZone, missed, overlap, keep: keep ?? undefined, basedOn: old.revision, isBySubmitter };
+  return saveSchedule(services, { ...settings, replace: true, jobs: replaces === undefined ? given : jobs }, by, at);
 }
 
 /** @throws GridError BAD_REQUEST, CONFLICT */
@@ -80,7 +123,11 @@ function busy(name: string): GridError {
 }
 
 /** Separates the cron expression from its time zone, and finds the first due time after `at`. */
-function checkTimes(order: Pick<Order, 'cron' | 'timeZone' | 'missed' | 'overlap'>, old: { cron?: string; timeZone: string }, at: number) {
+function checkTimes(
+  order: Pick<Order, 'cron' | 'timeZone' | 'missed' | 'overlap'>,
+  old: { cron?: string | undefined; timeZone: string },
+  at: number,
+) {
   // A stored expression keeps its days.
   const cron = order.cron === old.cron ? old.cron : withVixieDays(order.cron.replace(CRON_ZONE, ''));
   const zone = CRON_ZONE.exec(order.cron)?.[1];
@@ -89,9 +136,9 @@ function checkTimes(order: Pick<Order, 'cron' | 'timeZone' | 'missed' | 'overlap
     throw new GridError('BAD_REQUEST', `the cron expression names another time zone, ${zone}`, { path: 'timeZone', fix: 'give only one' });
   const first = firstDue({ cron, timeZone }, at);
   if (order.missed === 'all' && order.overlap === 'skip')
-    throw new GridError('BAD_REQUEST', '`missed: all` conflicts with `overlap: skip`', {
+    throw new GridError('BAD_REQUEST', 'a schedule that runs each missed time cannot skip a run while the last one is going', {
       path: 'overlap',
-      fix: 'choose wait or allow, or `missed: once`',
+      fix: 'let that run wait or run beside it, or run missed times once',
     });
   return { cron, timeZone, first };
 }

@@ -17,7 +17,7 @@ import type { Store } from '#store/store.ts';
 
 import type { GatewayArgs } from '../context.ts';
 import type { Checked, Serve } from '../http/router.ts';
-import { changeSchedule, saveSchedule } from './save-schedule.ts';
+import { changeSchedule, replaceJobs, saveSchedule } from './save-schedule.ts';
 import { existingTenantOf, tenantOf } from './secret-routes.ts';
 
 const SHOWN_RUNS = 20;
@@ -41,10 +41,9 @@ async function requireSchedule(store: Store, { by, params: { name }, query }: By
 }
 
 /** For a caller who may replace the schedule. @throws GridError NOT_FOUND, FORBIDDEN */
-export async function firstStepOf(store: Store, checked: ByName): Promise<ScheduleStep & { tenant: string }> {
+export async function stepsOf(store: Store, checked: ByName): Promise<(ScheduleStep & { tenant: string })[]> {
   const row = await requireSchedule(store, checked);
-  const step = (await store.scheduleSteps(row))?.[0];
-  return step === undefined ? firstStepOf(store, checked) : { ...step, tenant: row.tenant };
+  return (await store.scheduleSteps(row))?.map((step) => ({ ...step, tenant: row.tenant })) ?? stepsOf(store, checked);
 }
 
 export function scheduleRoutes(serve: Serve, { jobs, services, host: { clock }, randomId }: GatewayArgs): void {
@@ -86,9 +85,12 @@ export function scheduleRoutes(serve: Serve, { jobs, services, host: { clock }, 
     return summaryOf(await saveSchedule(services, order, by, clock.wall()), by);
   });
 
-  serve('PUT /api/schedules/:name/settings', async (checked) =>
-    summaryOf(await changeSchedule(services, await rowOf(checked), checked.body, clock.wall()), checked.by),
-  );
+  serve('PUT /api/schedules/:name/settings', async (checked) => {
+    const { body, by } = checked;
+    const old = await rowOf(checked);
+    const row = await (body.jobs ? replaceJobs(services, old, body, by, clock.wall()) : changeSchedule(services, old, body, clock.wall()));
+    return summaryOf(row, by);
+  });
 
   serve('GET /api/schedules/:name', async (checked) => {
     const read = (): Promise<ScheduleRow> => rowOf(checked, () => true);
@@ -111,7 +113,8 @@ export function scheduleRoutes(serve: Serve, { jobs, services, host: { clock }, 
   });
 
   serve('GET /api/schedules/:name/job', async (checked) => {
-    const step = await firstStepOf(store, checked);
+    const step = (await stepsOf(store, checked))[checked.query.step];
+    if (step === undefined) throw new GridError('NOT_FOUND', `the schedule ${checked.params.name} has no such step`, { path: 'step' });
     await shareObjects(store, step, checked.by, clock.wall());
     return { id: step.id, spec: step.spec, ...(await readJobFiles(services.objects, step.spec)) };
   });

@@ -6,6 +6,7 @@ import { isBucketSecret, parseBucketSecret } from '#contract/data/bucket-secret.
 import { GridError } from '#runtime/errors.ts';
 
 import type { GatewayArgs } from '../context.ts';
+import { nameInUse } from '../http/requests.ts';
 import type { Serve } from '../http/router.ts';
 
 export function tenantOf(by: Principal, named: string | undefined): string {
@@ -44,11 +45,12 @@ export function secretRoutes(serve: Serve, { services: { secrets, store }, host 
     // A secret that an admin sets for another tenant is meant for its members.
     const isForAll = body.owner === undefined && (tenant !== by.tenant || common !== undefined);
     const shared = body.shared ?? (isOpen || (own?.shared ?? isForAll));
+    if (body.create && (own ?? (shared && common))) throw nameInUse(`secret ${name}`);
     // A name has one shared secret, which keeps its owner. One for a bucket overrides the shared `s3:*`.
     const overridden = shared ? (common ?? all.find((row) => parsed && row.name === 's3:*' && row.shared)) : undefined;
     if (overridden !== undefined && !mayChange(by, overridden.owner))
       throw new GridError('FORBIDDEN', `the shared secret ${overridden.name} belongs to ${overridden.owner}`, {
-        fix: 'ask its owner or an admin to set it for everyone, or set one for your own jobs. Add --no-shared',
+        fix: 'ask its owner or an admin to set it for everyone, or set one for your own jobs with --no-shared',
       });
     const owner = (shared ? common?.owner : undefined) ?? person;
     const saved = await secrets.set({ tenant, name, owner, shared, updatedAt: host.clock.wall(), updatedBy: by.name }, body.value);

@@ -36,11 +36,13 @@ export function storedModelRoutes(serve: Serve, { models, modelDownloads, servic
     return found;
   });
 
-  serve('POST /api/models/pulls/:id/cancel', async ({ params: { id } }) => {
-    const pull = await modelDownloads.cancel(id, SLOW_ASK);
-    if (pull === null) throw new GridError('NOT_FOUND', `there is no pull ${id}`);
-    return pull;
-  });
+  for (const action of ['cancel', 'dismiss'] as const) {
+    serve(`POST /api/models/pulls/:id/${action}`, async ({ params: { id } }) => {
+      const pull = await modelDownloads[action](id, SLOW_ASK);
+      if (pull === null) throw new GridError('NOT_FOUND', `there is no pull ${id}`);
+      return pull;
+    });
+  }
 
   /** Forgets the model that has had this name before the present one. Returns whether there was one. */
   async function forgetReplaced(name: string): Promise<boolean> {

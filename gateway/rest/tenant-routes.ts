@@ -1,18 +1,21 @@
 import { countAll } from '#actors/retention/sweep.ts';
+import { changedList } from '#actors/services/changed-list.ts';
 import { storeTargets } from '#actors/services/notices/targets.ts';
 import { requirePools } from '#actors/services/pools/require-pools.ts';
 import { measureStorage } from '#actors/services/storage/admit-bytes.ts';
 import { shownTargets } from '#contract/api/notices.ts';
 import type { TenantSummary } from '#contract/api/tenant-policy.ts';
 import type { TenantStorage } from '#contract/data/storage.ts';
+import { HostPatterns } from '#contract/jobs/host-pattern.ts';
+import { PoolNames } from '#contract/pools/pool-names.ts';
 import { VIEWERS } from '#contract/routes/route.ts';
 import { GridError } from '#runtime/errors.ts';
 import { mapBounded } from '#runtime/map-bounded.ts';
 import { poolsField } from '#store/pools.ts';
-import { DEFAULT_POLICY, policyAfter, type TenantPolicy } from '#store/tenant-policy.ts';
+import type { TenantPolicy } from '#store/tenant-policy.ts';
 
 import type { GatewayArgs } from '../context.ts';
-import { reportScope, untilClosed } from '../http/requests.ts';
+import { nameInUse, reportScope, untilClosed } from '../http/requests.ts';
 import type { Serve } from '../http/router.ts';
 import { tenantOf } from './secret-routes.ts';
 
@@ -31,19 +34,20 @@ export function tenantRoutes(serve: Serve, { services, placement, pools, host, k
     return Array.from(policies, ([name, policy]) => summaryOf(name, policy, bound.get(name)));
   });
 
-  serve('PUT /api/tenants/:name', async ({ params: { name }, body: change }) => {
+  serve('PUT /api/tenants/:name', async ({ params: { name }, body: { create, ...change } }) => {
+    const before = (await services.store.tenantPolicies()).get(name);
+    if (create && before) throw nameInUse(`tenant ${name}`);
     const bound = (await services.store.poolRules()).bound.get(name);
-    await requirePools(services.store, change.pools, bound);
-    const before = (await services.store.tenantPolicies()).get(name) ?? DEFAULT_POLICY;
-    const { pools: _pools, allowHosts = before.allowHosts ?? [], ...settings } = change;
-    const notify = change.notify && (await storeTargets(services, name, change.notify, host.clock.wall(), allowHosts));
-    const policy = policyAfter(before, { ...settings, notify, allowHosts: [...new Set(allowHosts)] });
-    await services.store.setTenantPolicy(name, policy, host.clock.wall(), Object.keys(change));
+    const boundAfter = changedList('pools', PoolNames, bound, change.pools);
+    await requirePools(services.store, boundAfter, bound);
+    const hosts = changedList('allowHosts', HostPatterns, before?.allowHosts, change.allowHosts);
+    const notify = change.notify && (await storeTargets(services, name, change.notify, host.clock.wall(), hosts));
+    const policy = await pools
+      .changeTenant(name, { ...change, notify })
+      .finally(() => change.shareWork !== undefined && knownKeys.forgetAll());
     if (typeof change.storageBytes === 'number') await measure(name, host.clock.now() + COUNTING_MS);
     placement.policiesChanged();
-    if (change.shareWork !== undefined) knownKeys.forgetAll();
-    if (change.pools !== undefined) await pools.bind(name, change.pools);
-    return summaryOf(name, policy, change.pools ?? bound);
+    return summaryOf(name, policy, boundAfter);
   });
 
   async function measure(tenant: string, until: number, signal?: AbortSignal): Promise<TenantStorage> {

@@ -6,7 +6,7 @@ import { isNumber, isQuantity } from '#contract/csv.ts';
 import { isRecord } from '#contract/json-value.ts';
 import { parseSpelled, spelledText } from '#contract/spelled-json.ts';
 
-import { labelledNumbers, textRecords, VALUE_FIELD } from './text-records.ts';
+import { labelledFields, labelledNumbers, textRecords, VALUE_FIELD, withFields } from './text-records.ts';
 
 /** Reads the text of a result as records. Values keep the text that the program wrote, so no number is rounded. */
 
@@ -19,6 +19,7 @@ export const DAMAGE_FIELD = '\0';
 const MAX_VALUE_LENGTH = 32_767;
 
 export const MAX_FIELDS = 1_000;
+const MAX_SHARED_CELLS = 1_000_000;
 const MAX_NAME_LENGTH = 500;
 /** A result with more lines of invalid JSON is not read as JSON, because each failed parse is slow. */
 const MAX_DAMAGED_LINES = 10_000;
@@ -114,21 +115,25 @@ function jsonRecords(text: string, isNamed: boolean, report: Reading['onLoss']):
     for (const object of objects ?? []) records.push(flatten(object));
   }
   const endsInText = others.at(-1)?.number === lines.length;
+  const startsAsJson = /^\s*[{[]/.test(text) || /^\{"/m.test(text);
   const isDamaged = (record: ResultRecord): boolean => record.has(DAMAGE_FIELD);
-  if (endsInText && !isNamed && records.every((record) => record.size === 0 || (isDamaged(record) && !/^\s*[{[]/.test(text)))) return null;
-  const numbers = others.flatMap(({ line, number }) => (number > lastRecord ? (labelledNumbers(line) ?? []) : []));
+  if (endsInText && !isNamed && records.every((record) => record.size === 0 || (isDamaged(record) && !startsAsJson))) return null;
   // The numbers that follow a single record, such as its settings, belong to it.
-  const joined = new Map([...(records[0] ?? []), ...numbers]);
-  const isJoined = records.length === 1 && joined.size === (records[0]?.size ?? 0) + numbers.length;
+  const [only] = records.length === 1 ? records.filter((record) => !isDamaged(record)) : [];
+  const after = only === undefined ? [] : others.filter(({ number }) => number > lastRecord);
+  const fields = labelledFields(after.map(({ line }) => line));
+  const result = after.slice(-1).find(({ line }) => isQuantity(line.trim()));
+  if (result !== undefined) fields.set(fields.has(VALUE_FIELD) ? `${VALUE_FIELD}_2` : VALUE_FIELD, result.line.trim());
+  const joined = new Set(after.filter((other) => other === result || labelledNumbers(other.line) !== null));
   const isMostlyText = endsInText && 2 * others.reduce((sum, { line }) => sum + line.length, 0) > text.length;
   const [first, ...more] = others
-    .filter(({ line, number }) => !(isJoined && number > lastRecord && labelledNumbers(line) !== null))
+    .filter((other) => !joined.has(other))
     .filter(({ line, number }) => isMostlyText || isData(line, number > lastRecord));
   if (first !== undefined)
     report(
       `line ${first.number}${more.length === 0 ? ' is not a JSON record, and is' : ` and ${more.length} more are not JSON records, and are`} left out`,
     );
-  return isJoined ? [joined] : records;
+  return only === undefined ? records : [withFields(only, fields)];
 }
 
 /** Commas come last, as they also occur in numbers and text. */
@@ -136,14 +141,7 @@ const DELIMITERS = ['\t', ';', ','];
 
 function rowsOf(text: string, delimiter: string, mayBeRagged: boolean): string[][] {
   try {
-    const rows = parse(text, {
-      delimiter,
-      skip_empty_lines: true,
-      relax_quotes: true,
-      relax_column_count: mayBeRagged,
-      record_delimiter: '\n',
-    });
-    return rows.map((row) => row.map((cell) => cell.trim()));
+    return parse(text, { delimiter, skip_empty_lines: true, relax_quotes: true, relax_column_count: mayBeRagged, record_delimiter: '\n' });
   } catch {
     return [];
   }
@@ -165,17 +163,47 @@ function isHeader(first: readonly string[], others: readonly (readonly string[])
   return isSeries && /^(?!(n\/?a|nan|inf|null|none)$)\p{L}/iu.test(first[0] ?? '') && isWholeColumn(0, isNumber);
 }
 
+/** Whether the cells of a line are a sentence that its commas have split, such as `Loading data, please wait`. */
+function isSentence(cells: readonly string[]): boolean {
+  return cells.slice(1).every((cell) => /^ +\S/.test(cell)) && !cells.some((cell) => isQuantity(cell.trim()));
+}
+
+/** Names as a program writes them, such as `n,loss`. */
+const PLAIN_HEADER = /^\p{L}[\p{L}\p{N}_.()%/-]*([,;\t]\p{L}[\p{L}\p{N}_.()%/-]*)+$/u;
+
+/** If the text has a plain header, the table without the messages before it, and the labelled numbers around it. */
+function printedTable(text: string): { table: string; fields: ReadonlyMap<string, string> } {
+  const all = text.split('\n');
+  const isLabelled = (line: string): boolean => /[:=]/.test(line) && labelledNumbers(line) !== null;
+  const { labelled = [], lines = [] } = Object.groupBy(all, (line) => (isLabelled(line) ? 'labelled' : 'lines'));
+  const at = lines.findIndex((line) => !isSentence(line.split(/[,;\t]/)));
+  const [header = '', ...rows] = lines.slice(at);
+  // A line with a label could be a part of a quoted cell.
+  const isTable =
+    PLAIN_HEADER.test(header) && (rows[0] ?? '').split(/[,;\t]/).some(isQuantity) && !(labelled.length > 0 && text.includes('"'));
+  if (!isTable) return { table: text, fields: new Map() };
+  return { table: [header, ...rows.filter((row) => row !== header)].join('\n'), fields: labelledFields(labelled) };
+}
+
 /** Whether rows that no file name declares as a table look like one, as opposed to messages. */
-function looksLikeTable(first: readonly string[], others: readonly (readonly string[])[]): boolean {
-  if (first.length === 1) return /^[a-z_][a-z\d_]*(?<!ing|ed)$/.test(first[0] ?? '') && others.every(([cell = '']) => isNumber(cell));
+function looksLikeTable(first: readonly string[], others: readonly (readonly string[])[], isPlain: boolean): boolean {
+  if (first.length === 1)
+    return (
+      /^(?!(start|begin|ready|done|ok|hello)$)[a-z_][a-z\d_]*(?<!ing|ed)$/.test(first[0] ?? '') &&
+      others.every(([cell = '']) => isNumber(cell))
+    );
   if (first.some((cell) => /=|: |:[\d.]+$/.test(cell))) return false;
+  // A status line that has a number with a comma, before another such number.
+  if (/\p{L} -?\d+,\d/u.test(first.join()) && others.every((row) => isQuantity(row.join()))) return false;
+  if (isPlain && 2 * others.filter((row) => row.length > 1 || row.some(isQuantity)).length >= others.length) return true;
   const whole = others.filter(({ length }) => length === first.length);
   return whole.length === others.length || (2 * whole.length >= others.length && whole.every((row) => row.some(isQuantity)));
 }
 
 /** `acceptsHeader` is null if the file's name says that it is a table. */
-function csvRecords(text: string, acceptsHeader: Reading['acceptsHeader'] | null): ResultRecord[] | null {
+function csvRecords(whole: string, acceptsHeader: Reading['acceptsHeader'] | null): ResultRecord[] | null {
   const isNamed = acceptsHeader === null;
+  const { table: text, fields } = isNamed ? { table: whole, fields: new Map<string, string>() } : printedTable(whole);
   if (!isNamed && !text.includes('\n')) return null;
   let rows: string[][] = [];
   for (const mayBeRagged of isNamed ? [false] : [false, true]) {
@@ -185,9 +213,19 @@ function csvRecords(text: string, acceptsHeader: Reading['acceptsHeader'] | null
       if ((read[0]?.length ?? 0) > Number(mayBeRagged)) rows = read;
     }
   }
+  const sentences = rows.map((row) => !isNamed && row.length > 1 && isSentence(row));
+  rows = rows.map((row) => row.map((cell) => cell.trim()));
   const [first, ...others] = rows;
-  if (first === undefined || (!isNamed && !looksLikeTable(first, others))) return null;
-  if (first.length > MAX_FIELDS) throw new UnreadResult(`a table has at most ${MAX_FIELDS} fields of results`);
+  if (first === undefined || (!isNamed && !looksLikeTable(first, others, PLAIN_HEADER.test(text.slice(0, text.indexOf('\n'))))))
+    return null;
+  // A header with spaces after its delimiters has rows with them too.
+  if (sentences[0] && /^\p{Lu}.*,\p{Ll}/u.test(first.join()) && !/\n.*[,;] /.test(text)) return null;
+  // In a line such as `accuracy: 91,5%`, a comma separates no cells.
+  if (!isNamed && !isHeader(first, others) && text.split('\n').some((line) => line.includes(',') && labelledNumbers(line) !== null))
+    return null;
+  const hasNumbers = others.some((row) => row.some(isQuantity));
+  if (first.length + fields.size > MAX_FIELDS) throw new UnreadResult(`a table has at most ${MAX_FIELDS} fields of results`);
+  if (rows.length * fields.size > MAX_SHARED_CELLS) throw new UnreadResult('the labelled numbers and the rows give too many cells');
   const hasHeader = isHeader(first, others);
   if (hasHeader && acceptsHeader?.(first) === false) return null;
   const names = new Set<string>();
@@ -197,9 +235,12 @@ function csvRecords(text: string, acceptsHeader: Reading['acceptsHeader'] | null
     names.add(name);
   }
   return (hasHeader ? others : rows).flatMap((row, at) => {
-    if (row.length === names.size) return new Map(Array.from(names, (name, n) => [name, row[n] ?? '']));
-    const isMessage = !row.some(isQuantity);
-    return isMessage ? [] : damaged(`row ${at + 1} has ${row.length} of ${names.size} columns`);
+    const isWhole = row.length === names.size;
+    const isProse = sentences[at + Number(hasHeader)] === true && !sentences[0] && (hasNumbers || !isWhole);
+    if (isProse || (!isWhole && row.length === 1 && !row.some(isQuantity))) return [];
+    return isWhole
+      ? withFields(new Map(Array.from(names, (name, n) => [name, row[n] ?? ''])), fields)
+      : damaged(`row ${at + 1} has ${row.length} of ${names.size} columns`);
   });
 }
 

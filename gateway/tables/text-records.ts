@@ -7,6 +7,8 @@ export const VALUE_FIELD = 'result';
 
 /** `test accuracy: 0.1`, or `loss=0.1`. A phrase before `=`, as in `Running with n = 1`, is a message. */
 const LABELLED = /^(?:(\p{L}[\p{L}\p{N}_.@/()-]*(?: [\p{L}\p{N}_.@/()-]+){0,3}) *:|(\p{L}[\p{L}\p{N}_.@/-]*) *=)\s*(\S+(?: %)?)$/u;
+/** The same, among other text, and with any value. */
+const MENTIONED = /(\p{L}[\p{L}\p{N}_.@/()-]{0,99}(?: [\p{L}\p{N}_.@/()-]{1,99}){0,3}) *[:=] *(?=(\S*(?: %| \d\S*)?))/gu;
 const MAX_LINE_LENGTH = 2_000;
 
 const isValue = (text: string): boolean => isQuantity(text) || /^[-+]?(nan|inf(inity)?)$/i.test(text);
@@ -25,19 +27,43 @@ export function labelledNumbers(line: string): [name: string, value: string][] |
   return pairs.length === parts.length ? pairs : null;
 }
 
+/** The labels in a line that also has other text, as in `loss: 0.1 (best)`. A value that is no number is empty. */
+function mentionedValues(line: string): [name: string, value: string][] {
+  return Array.from(line.slice(-MAX_LINE_LENGTH).matchAll(MENTIONED), ([, name = '', token = '']) => {
+    const value = token.replace(/[,;|]\p{L}.*|[,;|.)\]]+$/u, '');
+    return [name, isValue(value) ? value : ''];
+  });
+}
+
+/** The labelled numbers of these lines, with the last value of each name. */
+export function labelledFields(lines: readonly string[]): Map<string, string> {
+  const fields = new Map<string, string>();
+  for (const line of lines) {
+    const updates = labelledNumbers(line) ?? (fields.size === 0 ? [] : mentionedValues(line).filter(([name]) => fields.has(name)));
+    for (const [name, value] of updates) fields.set(name, value);
+  }
+  return fields;
+}
+
+/** The record with further fields. One whose name is taken gets a number. */
+export function withFields(record: ReadonlyMap<string, string>, fields: ReadonlyMap<string, string>): Map<string, string> {
+  const joined = new Map(record);
+  for (const [name, value] of fields) joined.set(joined.has(name) ? `${name}_2` : name, value);
+  return joined;
+}
+
 /**
- * Labelled numbers become fields, and the last of one name counts. Each of the last lines that is a number gives a record with it.
- * Otherwise the text itself is the result, unless the fields have all of it, or it is longer than `maxLength`. Null if nothing is left.
+ * Labelled numbers become fields. Each of the last lines that is a number gives a record with it. Otherwise the text itself is the result,
+ * unless the fields have all of it, or it is longer than `maxLength`. Null if nothing is left.
  */
 export function textRecords(text: string, maxLength: number): Map<string, string>[] | null {
   const lines = text.split('\n').filter((line) => line.trim() !== '');
   const numbers = lines.slice(lines.findLastIndex((line) => !isValue(line.trim())) + 1);
-  const labelled = lines.map(labelledNumbers);
-  const pairs = labelled.flatMap((each) => each ?? []);
-  const fields = new Map(pairs);
+  const fields = labelledFields(lines);
   if (numbers.length > 0 && numbers.length * fields.size <= maxLength)
-    return numbers.map((number) => new Map(fields).set(VALUE_FIELD, number.trim()));
-  const hasMore = labelled.includes(null) || fields.size < pairs.length;
+    return numbers.map((number) => withFields(fields, new Map([[VALUE_FIELD, number.trim()]])));
+  const labelled = lines.map(labelledNumbers);
+  const hasMore = labelled.includes(null) || fields.size < labelled.flat().length;
   if (hasMore && text.length <= maxLength && !fields.has(VALUE_FIELD)) fields.set(VALUE_FIELD, text);
   return fields.size === 0 ? null : [fields];
 }

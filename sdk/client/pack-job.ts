@@ -336,7 +336,7 @@ function fixedCopyWarnings({ shards, from, inputs = [], stdin = '' }: JobFile): 
   const each = 'each' in shards && from === undefined ? shards.each : [];
   const sources = 'files' in shards ? [shards.files.root] : rowFilesOf(shards).map(({ name }) => name);
   const local = [...each, ...sources, ...inputs, stdin].filter((name) => name !== '' && !isBucketUrl(name));
-  const fix = 'Read changing data from a bucket, or replace the schedule (--replace) after each change';
+  const fix = 'Read changing data from a bucket, or replace the schedule after each change';
   return local.length === 0 ? [] : [`every run gets today’s copy of ${listed(local)}, and sees no later changes or new files. ${fix}`];
 }
 

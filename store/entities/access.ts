@@ -155,6 +155,19 @@ export const SignInCode = defineEntity({
   },
 });
 
+/** A request of the last day that had an `Idempotency-Key`. */
+export const RepeatableRequest = defineEntity({
+  name: 'RepeatableRequest',
+  tableName: 'repeatable_requests',
+  properties: {
+    /** Of its API key, idempotency key, URL and body. */
+    hash: p.text().primary(),
+    startedAt: p.bigint('number'),
+    /** Only a repetition of the request can decrypt it. Null until the request has succeeded. */
+    encryptedResponse: p.text().nullable(),
+  },
+});
+
 /** A value that a tenant's jobs can ask for by name, encrypted with a key that is not in the database. */
 export const Secret = defineEntity({
   name: 'Secret',

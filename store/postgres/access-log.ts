@@ -2,7 +2,7 @@ import { type RawBuilder, sql } from 'kysely';
 
 import type { AuditEvent } from '#contract/api/access.ts';
 
-import type { AccessLogMethods, NewAuditEvent, SignInCodeRow } from '../access-log.ts';
+import type { AccessLogMethods, NewAuditEvent, RepeatableRequestRow, SignInCodeRow } from '../access-log.ts';
 import { storableText } from '../rules/storable-text.ts';
 import type { Database } from './transaction.ts';
 
@@ -85,6 +85,19 @@ export function accessLogMethods(db: Database): AccessLogMethods {
         delete from sign_in_codes where hash = ${hash} and expires_at > ${at} returning ${CODE_COLUMNS}
       `.execute(db);
       return rows[0] ?? null;
+    },
+    async startRequest(hash, at, since) {
+      await sql`delete from repeatable_requests where started_at < ${since}`.execute(db);
+      // Only an inserted row has no `xmax`.
+      const { rows } = await sql<RepeatableRequestRow & { isNew: boolean }>`
+        insert into repeatable_requests (hash, started_at) values (${hash}, ${at}) on conflict (hash) do update set hash = excluded.hash
+        returning started_at as "startedAt", encrypted_response as "encryptedResponse", xmax = 0 as "isNew"
+      `.execute(db);
+      return rows.flatMap(({ isNew, ...row }) => (isNew ? [] : row))[0] ?? null;
+    },
+    async endRequest(hash, response) {
+      const update = sql`update repeatable_requests set encrypted_response = ${response} where hash = ${hash}`;
+      await (response === null ? sql`delete from repeatable_requests where hash = ${hash}` : update).execute(db);
     },
     async pruneSignIns(at) {
       await sql`delete from sign_in_codes where expires_at <= ${at}`.execute(db);

@@ -1,12 +1,28 @@
-import { sql } from 'kysely';
+import { type RawBuilder, sql } from 'kysely';
 
 import type { JobLimits } from '#contract/api/job-limits.ts';
 import { type Person, personName } from '#contract/api/person.ts';
+import type { KeyLimits } from '#contract/api/usage.ts';
 
 import type { JobLimitMethods } from '../rules/job-limits.ts';
 import { countQuotas, HAS_QUOTA, type JobWithQuota, PERSON, readLimitedJobs, readResources } from './claims/hold-quotas.ts';
 import { unfoldWhere } from './shards/chunks.ts';
 import { type Database, inTransaction } from './transaction.ts';
+
+/** Omitted limits stay. */
+export function upsertKeyLimits(
+  key: string,
+  { requestsPerMinute, tokensPerMinute, monthlyTokens }: Partial<KeyLimits>,
+): RawBuilder<unknown> {
+  return sql`
+    insert into api_key_limits as l (key, requests_per_minute, tokens_per_minute, monthly_tokens)
+    values (${key}, ${requestsPerMinute ?? null}, ${tokensPerMinute ?? null}, ${monthlyTokens ?? null})
+    on conflict (key) do update set
+      requests_per_minute = ${requestsPerMinute === undefined ? sql`l.requests_per_minute` : requestsPerMinute},
+      tokens_per_minute = ${tokensPerMinute === undefined ? sql`l.tokens_per_minute` : tokensPerMinute},
+      monthly_tokens = ${monthlyTokens === undefined ? sql`l.monthly_tokens` : monthlyTokens}
+  `;
+}
 
 export function jobLimitMethods(db: Database): JobLimitMethods {
   return {
@@ -16,8 +32,9 @@ export function jobLimitMethods(db: Database): JobLimitMethods {
       `.execute(db);
       return ({ tenant, name }) => rows.find((row) => row.tenant === tenant && row.name === personName(name))?.limits ?? {};
     },
-    changePersonLimits: ({ tenant, name }, { maxPriority, maxCores }) =>
+    changePersonLimits: ({ tenant, name }, { maxPriority, maxCores }, rates) =>
       inTransaction(db, async (tx) => {
+        if (rates !== undefined) tx.send(upsertKeyLimits(rates.key, rates));
         tx.send(sql`
           insert into person_limits as p (tenant, name, max_priority, max_cores) values (${tenant}, ${personName(name)}, ${maxPriority ?? null}, ${maxCores ?? null})
           on conflict (tenant, name) do update set

@@ -6,6 +6,7 @@ import { spentInputOf } from '../rules/batch-input.ts';
 import { storableText } from '../rules/storable-text.ts';
 import type { BatchResultRow, BatchRow, FileRow } from '../rows.ts';
 import type { Store } from '../store.ts';
+import { upsertKeyLimits } from './job-limits.ts';
 
 type Serving = Pick<
   Store,
@@ -39,7 +40,7 @@ export function servingMethods(orm: MikroORM): Serving {
   const db = orm.em.fork().getKysely<unknown>();
   return {
     async setKeyLimits(key, limits) {
-      await orm.em.fork().upsert(ApiKeyLimits, { key, ...limits });
+      await upsertKeyLimits(key, limits).execute(db);
     },
     async keyLimits(key) {
       const row = await orm.em.fork().findOne(ApiKeyLimits, { key });

@@ -1,5 +1,6 @@
 import type { JobLimits, JobLimitsChange } from '#contract/api/job-limits.ts';
 import type { Person } from '#contract/api/person.ts';
+import type { KeyLimits } from '#contract/api/usage.ts';
 import type { Fence } from '#contract/primitives.ts';
 
 import type { LimitedJob, Quotas } from './quota.ts';
@@ -8,8 +9,12 @@ import type { LimitedJob, Quotas } from './quota.ts';
 export interface JobLimitMethods {
   /** Returns a lookup of the present limits. */
   personLimits(): Promise<(person: Person) => JobLimits>;
-  /** Also lowers the priority of the person's unfinished jobs to a given limit, and returns their ids. */
-  changePersonLimits(person: Person, change: JobLimitsChange): Promise<readonly string[]>;
+  /** Also lowers the priority of the person's unfinished jobs to a given limit, and returns their ids. `rates` change in the same transaction. */
+  changePersonLimits(
+    person: Person,
+    change: JobLimitsChange,
+    rates?: Partial<KeyLimits> & { readonly key: string },
+  ): Promise<readonly string[]>;
   /** The total number of units of each counted resource, sorted by its name. */
   countedResources(): Promise<ReadonlyMap<string, number>>;
   /** Null deletes the resource. */

@@ -73,13 +73,14 @@ export async function exported(withObjects = true) {
   await runner.store.recordUsage([{ ...USED, id: 'not summed yet', at: 5 }]);
   await runner.store.setPrices({ currency: 'EUR', coreHour: 0.04, gpuHour: 1, millionPromptTokens: 0, millionCompletionTokens: 0 });
   await runner.store.createPool('finance', ['acme'], 1);
-  await runner.store.bindTenant('acme', ['finance']);
+  await runner.store.setTenantPolicy('acme', { pools: ['finance'] }, 0);
   await runner.store.changeDevices(
     (await runner.store.listDevices()).map(({ id }) => id),
-    { join: 'finance' },
+    { pools: { add: ['finance'], remove: [] } },
   );
   const targets = [{ to: 'chat.test', on: 'end', digest: 'd', ciphertext: 'c' }] as const;
   await recordStart(orm, ['--listen=0.0.0.0']);
+  await runner.store.startRequest('hash', 1, 0);
   await runner.store.setCountedResource('matlab', 2);
   await runner.store.changePersonLimits({ tenant: 'acme', name: 'ann' }, { maxCores: 1_000 });
   await runner.store.setTenantPolicy('acme', { ...DEFAULT_POLICY, notify: targets }, 1);

@@ -14,29 +14,29 @@ export function storePoolsContract(open: OpenStore): void {
   describe('device pools', () => {
     it('keep the limits that a change omits, and lose them when they are deleted', async () => {
       const { store } = await Scene.open(open);
-      expect(await store.changePoolLimits('a', { cores: 2 })).toBe(false);
+      expect(await store.changePool('a', { limits: { cores: 2 } })).toBe(false);
       await store.createPool('a', [], 1);
-      await store.changePoolLimits('a', { cores: 2, diskMiB: 5, hours: 'Sat' });
+      await store.changePool('a', { limits: { cores: 2, diskMiB: 5, hours: 'Sat' } });
       const stamp = (await store.poolSnapshot(FIRST_STAMP))?.stamp ?? '';
-      await store.changePoolLimits('a', { cores: null, diskMiB: undefined, ownerAny: 'forbid' });
+      await store.changePool('a', { limits: { cores: null, diskMiB: undefined, ownerAny: 'forbid' } });
       expect((await store.poolSnapshot(stamp))?.rules.limits).toEqual(new Map([['a', { diskMiB: 5, hours: 'Sat', ownerAny: 'forbid' }]]));
       await store.deletePool('a');
       await store.createPool('a', [], 1);
-      await store.changePoolLimits('a', { cores: null });
+      await store.changePool('a', { limits: { cores: null } });
       expect((await store.poolRules()).limits).toBeUndefined();
     });
 
     it('have peers only after an admin has switched them on, and not after their deletion', async () => {
       const { store } = await Scene.open(open);
-      expect(await store.changePoolSettings('a', { peers: true })).toBe(false);
+      expect(await store.changePool('a', { peers: true })).toBe(false);
       for (const name of ['b', 'a', 'c']) await store.createPool(name, [], 1);
       const before = await store.poolSnapshot(FIRST_STAMP);
       expect(before?.rules.settings).toBeUndefined();
-      for (const name of ['b', 'a']) await store.changePoolSettings(name, { peers: true });
+      for (const name of ['b', 'a']) await store.changePool(name, { peers: true });
       expect((await store.poolSnapshot(before?.stamp ?? ''))?.rules.settings).toEqual(
         new Map(['a', 'b'].map((name) => [name, { peers: true }])),
       );
-      await store.changePoolSettings('a', { peers: false });
+      await store.changePool('a', { peers: false });
       await store.deletePool('b');
       await store.createPool('b', [], 1);
       expect((await store.poolRules()).settings).toBeUndefined();
@@ -47,14 +47,14 @@ export function storePoolsContract(open: OpenStore): void {
       const created = await Promise.all([1, 2, 3].map(() => store.createPool('b', ['y', 'x', 'y'], 1)));
       expect(created.filter(Boolean)).toHaveLength(1);
       await store.createPool('a', [], 1);
-      await store.bindTenant('x', ['b', 'a']);
+      await store.setTenantPolicy('x', { pools: ['b', 'a'] }, 0);
       await enrol(store, 'd', ['b']);
-      expect([await store.setPoolTenants('a', ['*']), await store.setPoolTenants('c', ['x'])]).toEqual([true, false]);
+      expect([await store.changePool('a', { tenants: ['*'] }), await store.changePool('c', { tenants: ['x'] })]).toEqual([true, false]);
       expect([...(await store.poolRules()).admitted]).toEqual(Object.entries({ a: ['*'], b: ['x', 'y'] }));
       expect([await store.deletePool('b'), await store.deletePool('b')]).toEqual([true, false]);
       expect(await store.poolRules()).toEqual({ admitted: new Map([['a', ['*']]]), bound: new Map([['x', ['a', 'b']]]) });
       expect((await store.findDevice('d'))?.pools).toEqual(['b']);
-      await store.bindTenant('x', []);
+      await store.setTenantPolicy('x', { pools: [] }, 0);
       expect((await store.poolRules()).bound.size).toBe(0);
     });
 
@@ -71,7 +71,12 @@ export function storePoolsContract(open: OpenStore): void {
       const { store } = await Scene.open(open);
       await enrol(store, 'd', ['a']);
       await enrol(store, 'e');
-      const changes = [{ join: 'c' }, { join: 'b' }, { leave: 'a' }, { trusted: true }];
+      const changes = [
+        { pools: { add: ['c'], remove: [] } },
+        { pools: { add: ['b'], remove: [] } },
+        { pools: { add: [], remove: ['a'] } },
+        { trusted: true },
+      ];
       await Promise.all(changes.map((change) => store.changeDevices(['e', 'd', 'unknown'], change)));
       await store.changeDevices(['e'], { name: 'renamed', pools: [] });
       const settings = (await store.listDevices()).map(({ name, trusted, pools }) => ({ name, trusted, pools }));
@@ -86,10 +91,10 @@ export function storePoolsContract(open: OpenStore): void {
       await enrol(store, 'd');
       const changes = [
         () => store.createPool('a', ['x'], 1),
-        () => store.setPoolTenants('a', ['y']),
-        () => store.bindTenant('y', ['a']),
+        () => store.changePool('a', { tenants: ['y'] }),
+        () => store.setTenantPolicy('y', { pools: ['a'] }, 0),
         () => store.deletePool('a'),
-        () => store.changeDevices(['d'], { join: 'a' }),
+        () => store.changeDevices(['d'], { pools: { add: ['a'], remove: [] } }),
       ];
       const stamps = [FIRST_STAMP];
       for (const change of changes) {

@@ -87,7 +87,7 @@ export function storeRecordsContract(open: OpenStore): void {
         ['art', { weight: 0.5, maxRunning: null, maxGpus: 3 }],
         ['physics', { weight: 2.5, maxRunning: 10, maxGpus: 0 }],
       ]);
-      await store.setTenantPolicy('physics', { ...none, weight: 3 }, 4, ['weight', 'maxGpus']);
+      await store.setTenantPolicy('physics', { weight: 3, maxGpus: null }, 4);
       expect((await store.tenantPolicies()).get('physics')).toEqual({ weight: 3, maxRunning: 10, maxGpus: null });
       await store.setTenantPolicy('physics', none, 4);
       expect((await store.tenantPolicies()).get('physics')).toEqual(none);
@@ -98,6 +98,38 @@ export function storeRecordsContract(open: OpenStore): void {
       const policy = { weight: 1, maxRunning: null, maxGpus: null, allowHosts: ['*.example.com:443', 'db.test:5432'] };
       await store.setTenantPolicy('art', policy, 1);
       expect((await store.tenantPolicies()).get('art')).toEqual(policy);
+    });
+
+    it('keeps all of several simultaneous edits of a list', async () => {
+      const { store } = await Scene.open(open);
+      await store.createPool('lab', ['a', 'old'], 1);
+      await store.setTenantPolicy('art', { allowHosts: ['a', 'old'], pools: ['a', 'old'] }, 1);
+      const edits = [
+        { add: ['b'], remove: [] },
+        { add: ['c'], remove: ['old'] },
+        { add: ['a', 'd'], remove: [] },
+      ];
+      await Promise.all(
+        edits.flatMap((edit) => [
+          store.setTenantPolicy('art', { allowHosts: edit }, 2),
+          store.setTenantPolicy('art', { pools: edit }, 2),
+          store.changePool('lab', { tenants: edit }),
+        ]),
+      );
+      const { admitted, bound } = await store.poolRules();
+      const lists = [(await store.tenantPolicies()).get('art')?.allowHosts?.toSorted(), bound.get('art'), admitted.get('lab')];
+      expect(lists).toEqual(lists.map(() => ['a', 'b', 'c', 'd']));
+    });
+
+    it('lets one caller start a request, until it is given up or forgotten', async () => {
+      const { store } = await Scene.open(open);
+      const started = await Promise.all([1, 2, 3].map(() => store.startRequest('a', 10, 0)));
+      expect(started.filter((row) => row !== null)).toEqual([1, 2].map(() => ({ startedAt: 10, encryptedResponse: null })));
+      await store.endRequest('a', 'done');
+      expect(await store.startRequest('a', 20, 10)).toEqual({ startedAt: 10, encryptedResponse: 'done' });
+      expect(await store.startRequest('a', 21, 11)).toBeNull();
+      await store.endRequest('a', null);
+      expect(await store.startRequest('a', 22, 0)).toBeNull();
     });
 
     it('keeps secrets by tenant, and does not undo a change by encrypting the earlier value again', async () => {

@@ -115,7 +115,7 @@ export function storeStorageContract(open: OpenStore): void {
       expect((await scene.claim(['a'])).map(({ job }) => job)).toEqual([jobId(2)]);
       await scene.one(scene.vote(running, 'accept'));
       expect((await scene.shard(running.index)).state).toBe('provisional');
-      await store.setTenantPolicy('acme', DEFAULT_POLICY, 2);
+      await store.setTenantPolicy('acme', { storageBytes: null }, 2);
       expect([await store.storageLevels(), (await scene.lease('a')).job]).toEqual([new Map(), JOB]);
     });
   });

@@ -43,6 +43,35 @@ describeRealGridUi('every entry of the route table', (ui) => {
     }
   }
 
+  it('leaves each page while its requests are under way, without a warning or a change of the next address', async () => {
+    const page = await ui.open('/nowhere');
+    let held = Promise.withResolvers<void>();
+    await page.route('**/api/**', (route) => held.promise.then(() => route.continue()).catch(() => {}));
+    const go = (address: string) =>
+      page.evaluate(`history.pushState(null, '', '${address}'); dispatchEvent(new PopStateEvent('popstate'))`);
+    async function leave(): Promise<void> {
+      await go('/nowhere?create');
+      await page.getByRole('heading', { name: 'No such page' }).waitFor();
+      held.resolve();
+      await page.evaluate(`fetch('/api/health').then(() => new Promise(requestAnimationFrame))`);
+      expect(page.url()).toBe(`${ui.grid.url}/nowhere?create`);
+    }
+    for (const address of PAGES.flatMap(({ path, commands = [] }) => [fill(path), ...commands.map(({ href }) => href)])) {
+      held = Promise.withResolvers();
+      await go(address);
+      await page.locator('main:not(:has-text("No such page"), :has-text("The page is loading"))').waitFor();
+      await leave();
+    }
+    await go('/settings?tab=tenants&create');
+    await page.getByLabel('Name', { exact: true }).fill('late');
+    held = Promise.withResolvers();
+    const saved = page.waitForResponse('**/api/tenants/late');
+    await page.getByRole('button', { name: 'Create the tenant' }).click();
+    await leave();
+    await (await saved).finished();
+    await leave();
+  });
+
   it.each([
     ['dark', 1440],
     ['light', 1440],

@@ -1,7 +1,7 @@
 import { readFile } from 'node:fs/promises';
 import path from 'node:path';
 
-import type { Locator, Page } from 'playwright-core';
+import type { Page } from 'playwright-core';
 import { beforeAll, expect, it } from 'vitest';
 
 import type { Deployment } from '#sdk/index.ts';
@@ -12,31 +12,11 @@ import { QWEN_3 } from '#tests/support/thinking-templates.ts';
 import { waitUntil } from '#tests/support/wait-until.ts';
 
 import { checkView } from './check-view.ts';
+import { button, field, pressTwice } from './form-steps.ts';
 import { addFiles, downloadResults, unfold } from './job-steps.ts';
 import { describeRealGridUi } from './real-grid-ui.ts';
 
-const button = (scope: Page | Locator, name: string): Locator => scope.getByRole('button', { name, exact: true });
-const field = (page: Page, label: string): Locator => page.getByLabel(label, { exact: true });
 const NOTES = { name: 'notes' };
-
-/** The grid gets the next POST to this URL, but the page does not get the response. */
-async function loseReply(page: Page, url: string): Promise<void> {
-  let isLost = false;
-  await page.route(url, async (route) => {
-    if (isLost || route.request().method() !== 'POST') return route.continue();
-    isLost = true;
-    await route.fetch();
-    await route.abort();
-  });
-}
-
-/** Presses a button, and again after the lost reply. */
-async function pressTwice(page: Page, url: string, pressed: Locator): Promise<void> {
-  await loseReply(page, url);
-  await pressed.click();
-  await page.getByRole('alert').getByText('The grid did not answer').waitFor();
-  await Promise.all([page.waitForResponse((response) => response.request().method() === 'POST' && response.ok()), pressed.click()]);
-}
 
 interface EditForm {
   readonly page: string;
@@ -86,10 +66,9 @@ describeRealGridUi('forms and tabs', (ui) => {
     await page.getByRole('link', { name: 'nightly' }).click();
     await button(page, 'Edit').click();
     await page.getByRole('link', { name: 'replace the schedule' }).click();
-    await field(page, 'Name of the schedule').waitFor();
-    const labels = ['Name of the schedule', 'Cron expression', 'Runs to keep', 'Command'];
+    await page.getByRole('textbox', { name: 'Command' }).waitFor();
+    const labels = ['Cron expression', 'Runs to keep', 'Command'];
     expect(await Promise.all(labels.map((label) => field(page, label).and(page.locator('input, textarea')).inputValue()))).toEqual([
-      'nightly',
       '30 2 29 2 *',
       '7',
       'sh run.sh out.txt {date}',
@@ -142,6 +121,7 @@ describeRealGridUi('forms and tabs', (ui) => {
         edits: [
           ['Weight', '5', { weight: 5 }],
           ['Storage quota in GiB', '0.5', { storageBytes: 2 ** 29 }],
+          ['Allowed hosts', 'b.test', { allowHosts: ['a.test:443', 'b.test:443'] }],
         ],
       },
       {
@@ -151,7 +131,7 @@ describeRealGridUi('forms and tabs', (ui) => {
         read: () => named(client.pools(), 'office'),
         fields: { tenants: [['default'], ['sales']], peers: [false, true], temporaryBuilders: [false, true], makeRoom: [null, 'off'] },
         edits: [
-          ['Admitted tenants', '*', { tenants: ['*'] }],
+          ['Admitted tenants', '*', { tenants: ['*', 'sales'] }],
           ['Let the devices that its autoscaler starts build environments', 'check', {}],
         ],
       },
@@ -266,7 +246,7 @@ describeRealGridUi('forms and tabs', (ui) => {
           pools: [[], ['lab']],
         },
         edits: [
-          ['Aliases', 'little', { aliases: ['little'] }],
+          ['Aliases', 'little', { aliases: ['small', 'little'] }],
           ['System prompt', 'Be kind', { system: 'Be kind' }],
         ],
       },
@@ -278,7 +258,7 @@ describeRealGridUi('forms and tabs', (ui) => {
         fields: { name: ['ada', 'grace'], pools: [[], ['lab']], trusted: [false, true], builder: [false, true] },
         edits: [
           ['Name', 'joan', { name: 'joan' }],
-          ['Pools', 'office', { pools: ['office'] }],
+          ['Pools', 'office', { pools: ['lab', 'office'] }],
         ],
       },
     ];
@@ -457,6 +437,13 @@ describeRealGridUi('forms and tabs', (ui) => {
 
     await button(second, 'Signed in as tabs').click();
     await button(second, 'Sign out').click();
+    await second.getByRole('dialog').getByText('This deletes 1 conversation').waitFor();
+    await checkView(second, 'sign-out');
+    await button(second, 'Stay signed in').click();
+    await second.getByRole('log').getByText('One?').waitFor();
+    await button(second, 'Signed in as tabs').click();
+    await button(second, 'Sign out').click();
+    await button(second, 'Delete and sign out').click();
     for (const page of [first, second]) await page.getByRole('heading', { name: 'Sign in' }).waitFor();
     await expect.poll(() => first.evaluate('Object.keys(localStorage).filter((name) => /key|conversations/.test(name))')).toEqual([]);
     expect((await fetch(`${ui.grid.url}/api/whoami`, { headers: { authorization: `Bearer ${key}` } })).status).toBe(200);

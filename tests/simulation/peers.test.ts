@@ -23,7 +23,7 @@ async function scene(stage: Stage, constraints: object = {}) {
   const { store, objects } = grid;
   for (const pool of ['office', 'annex', 'lab', 'quiet']) {
     await store.createPool(pool, [pool === 'lab' ? 'other' : 'default'], 0);
-    await store.changePoolSettings(pool, { peers: pool !== 'quiet' });
+    await store.changePool(pool, { peers: pool !== 'quiet' });
   }
   await grid.submit(JOB, 1, 1, { changes: { constraints: Constraints.parse({ sites: ['nowhere'], ...constraints }) } });
   const [object, list] = [objects.keep(Buffer.from('canary')), objects.keep(Buffer.from('its list'))];

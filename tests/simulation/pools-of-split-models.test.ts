@@ -14,7 +14,7 @@ async function machinesOf(world: SplitWorld, members: number): Promise<{ inside:
       'finance',
       inside.map(({ id }) => id),
     );
-    await pools.bind('finance', ['finance']);
+    await pools.changeTenant('finance', { pools: ['finance'] });
   });
   return { inside, outside };
 }

@@ -22,7 +22,7 @@ async function withFinancePool(durationMs: number, test: (grid: PoolsGrid, membe
   const setUp = async (pools: PoolService): Promise<void> => {
     await pools.create('a', ['finance']);
     await pools.add('a', members);
-    await pools.bind('finance', ['a']);
+    await pools.changeTenant('finance', { pools: ['a'] });
   };
   expect(await grid.admin(setUp)).toBe(true);
   await test(grid, members);
@@ -73,7 +73,7 @@ async function playJobs(seed: number): Promise<ReadonlySet<string>> {
     await grid.admin((pools) => pools.change(name, { tenants: ['*'] }));
     await grid.admin((pools) => pools.add(name, ids));
   }
-  for (const tenant of TENANTS) await grid.admin((pools) => pools.bind(tenant, []));
+  for (const tenant of TENANTS) await grid.admin((pools) => pools.changeTenant(tenant, { pools: [] }));
   for (const id of ids.slice(0, 2)) await grid.admin((pools) => pools.changeDevice(id, { trusted: true }));
   await grid.untilEnded(jobs);
   expect(grid.violations.list).toEqual([]);

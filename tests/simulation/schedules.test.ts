@@ -240,7 +240,7 @@ describe('a schedule', () => {
   it('checks each run as a submission, reports a refusal, and leaves no step of that run', () =>
     play(async ({ create, until, store, shown, runs, notices }) => {
       await create({ cron: '* * * * *' }, [{}, { name: 'send', needs: [jobId(0)], network: { allow: ['data.example.com'] } }]);
-      await store.setTenantPolicy('acme', DEFAULT_POLICY, 0);
+      await store.setTenantPolicy('acme', { allowHosts: [] }, 0);
       await until(1.5);
       expect(await shown()).toMatchObject({ state: 'active' });
       expect(await runs()).toEqual(['1 cancelled']);

@@ -71,12 +71,12 @@ it.each<[string, Partial<Vitals>]>([
 it('obeys a pool that changes while its machines sleep, and reads the hours on each machine’s clock', async () => {
   const office = await scene();
   const [london, tokyo] = [await office.asleep(1, {}, { limits: [{ wake: 'on' }] }), await office.asleep(1, { timeZone: 'Asia/Tokyo' })];
-  await office.store.changePoolLimits('office', { wake: null });
+  await office.store.changePool('office', { limits: { wake: null } });
   await office.submit(2, HOUR);
   await office.pass(MINUTE);
   expect([awake(london), awake(tokyo)]).toEqual([0, 0]);
   const hour = new Date(office.host.clock.wall()).getUTCHours() + 9;
-  await office.store.changePoolLimits('office', { wake: 'on', hours: `${hour % 24}:00-${(hour + 2) % 24}:00` });
+  await office.store.changePool('office', { limits: { wake: 'on', hours: `${hour % 24}:00-${(hour + 2) % 24}:00` } });
   await office.pass(MINUTE);
   expect([awake(london), awake(tokyo)]).toEqual([0, 1]);
 });

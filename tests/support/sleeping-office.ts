@@ -26,7 +26,7 @@ export async function sleepingOffice(seed: number) {
   const office = await officeGrid(seed);
   const { store, refs, host } = office;
   await store.createPool('office', ['default'], 0);
-  await store.changePoolLimits('office', { wake: 'on' });
+  await store.changePool('office', { limits: { wake: 'on' } });
   await office.pass(6_000);
   const sources = { store, objects: office.objects, ...refs, clock: host.clock };
   const demand = new PoolDemand(sources, createDeviceService(sources));

@@ -26,7 +26,7 @@ export async function team(...servers: Server[]) {
   for (const { slots, gpus = 0, memoryMiB, pool, answer } of servers) {
     if (pool !== undefined) {
       await office.store.createPool('own', ['default'], 0);
-      await office.store.changePoolSettings('own', pool);
+      await office.store.changePool('own', pool);
       // The coordinator polls the pools.
       await office.pass(HOUR + SECOND);
     }

@@ -1,13 +1,15 @@
 import { ASK, SLOW_ASK } from '#actors/ask-deadlines.ts';
 import type { DevicesRef } from '#actors/device/devices.protocol.ts';
-import type { DeletedPool, DeviceChange, PoolChange, PoolSummary } from '#contract/api/pools.ts';
-import { MAX_POOLS } from '#contract/pools/pool-names.ts';
+import { type DeletedPool, type DeviceChange, type PoolChange, type PoolSummary, PoolTenants } from '#contract/api/pools.ts';
+import { MAX_POOLS, PoolNames } from '#contract/pools/pool-names.ts';
 import type { Clock } from '#runtime/actor/host.ts';
 import { GridError } from '#runtime/errors.ts';
 import type { SettingsChange } from '#store/pools.ts';
 import type { DeviceRow } from '#store/rows.ts';
 import type { Store } from '#store/store.ts';
+import type { TenantChange, TenantPolicy } from '#store/tenant-policy.ts';
 
+import { changedList } from '../changed-list.ts';
 import { poolSummaries } from './pool-summaries.ts';
 import { noSuchPool, requireNoFormerMembers, requirePools } from './require-pools.ts';
 
@@ -49,12 +51,9 @@ export class PoolService {
     return this.#find(name);
   }
 
-  async change(name: string, { tenants, limits, ...settings }: PoolChange): Promise<PoolSummary> {
-    const { store } = this.#args;
-    const hasNewLimits = limits !== undefined && (await store.changePoolLimits(name, limits));
-    const hasNewTenants = tenants !== undefined && (await store.setPoolTenants(name, tenants));
-    const hasNewSettings = Object.keys(settings).length > 0 && (await store.changePoolSettings(name, settings));
-    if (hasNewLimits || hasNewTenants || hasNewSettings) await this.#apply();
+  async change(name: string, change: PoolChange): Promise<PoolSummary> {
+    changedList('tenants', PoolTenants, (await this.#find(name)).tenants, change.tenants);
+    if (await this.#args.store.changePool(name, change)) await this.#apply();
     return this.#find(name);
   }
 
@@ -70,7 +69,7 @@ export class PoolService {
     const full = (await this.#rowsOf(ids)).find(({ pools = [] }) => pools.length >= MAX_POOLS && !pools.includes(name));
     if (full !== undefined)
       throw new GridError('CONFLICT', `${full.id} is in ${MAX_POOLS} pools, which is the limit`, { fix: 'remove it from one first' });
-    await this.#changeDevices(ids, { join: name });
+    await this.#changeDevices(ids, { pools: { add: [name], remove: [] } });
     return this.#find(name);
   }
 
@@ -78,14 +77,16 @@ export class PoolService {
   async remove(name: string, ids: readonly string[]): Promise<PoolSummary | null> {
     const rows = await this.#rowsOf(ids);
     if (!rows.some(({ pools }) => pools?.includes(name))) await this.#find(name);
-    await this.#changeDevices(ids, { leave: name });
+    await this.#changeDevices(ids, { pools: { add: [], remove: [name] } });
     return (await this.list(null)).find((pool) => pool.name === name) ?? null;
   }
 
-  /** Limits the tenant to these pools; an empty list lifts the limit. The caller checks the pools before it changes the tenant. */
-  async bind(tenant: string, pools: readonly string[]): Promise<void> {
-    await this.#args.store.bindTenant(tenant, pools);
-    await this.#apply();
+  /** The caller has checked the change. */
+  async changeTenant(tenant: string, change: TenantChange): Promise<TenantPolicy> {
+    const { store, clock } = this.#args;
+    const policy = await store.setTenantPolicy(tenant, change, clock.wall());
+    if (change.pools !== undefined) await this.#apply();
+    return policy;
   }
 
   async changeDevice(id: string, change: DeviceChange): Promise<void> {
@@ -97,7 +98,7 @@ export class PoolService {
       const problem = row?.state === 'revoked' ? 'is revoked' : `runs ${os}`;
       throw new GridError('CONFLICT', `${id} ${problem}, so it cannot build environments`, { fix: 'choose an enrolled Linux device' });
     }
-    await requirePools(this.#args.store, change.pools, row?.pools);
+    await requirePools(this.#args.store, changedList('pools', PoolNames, row?.pools, change.pools), row?.pools);
     await this.#changeDevices([id], change);
   }
 

@@ -5,6 +5,7 @@ import { note, printJson } from '#bin/terminal/print.ts';
 import { cacheWords } from '#contract/api/words/cache-words.ts';
 import { targetsText } from '#contract/api/notices.ts';
 import { TENANT_SETTINGS, type TenantSummary } from '#contract/api/tenant-policy.ts';
+import { listAfter } from '#contract/list-change.ts';
 import { sizeText } from '#contract/data/size-text.ts';
 import { ALL_TENANTS } from '#contract/pools/pool-rules.ts';
 import { GridError } from '#runtime/errors.ts';
@@ -57,7 +58,7 @@ export function tenantCommands(program: Command): void {
     const change = changeOf(TENANT_SETTINGS, options);
     const tenant = await client.setTenant(name, {
       ...change,
-      allowHosts: change.allowHosts && (await import('../access-options.ts')).parseHosts(change.allowHosts),
+      allowHosts: change.allowHosts && (await import('../access-options.ts')).parseHosts(listAfter([], change.allowHosts)),
       notify: (await import('#sdk/client/run-flags/job-of-flags.ts')).notifyOf(options),
     });
     if (options.json) return printJson(tenant);

@@ -22,7 +22,8 @@ export function accessRoutes({ call }: RouteCalls) {
       call('PATCH /api/keys/:id/limits', { params: { id }, body }),
     setJobLimits: (id: string, body: JobLimitsChange) => call('PUT /api/keys/:id/job-limits', { params: { id }, body }),
     resources: () => call('GET /api/resources'),
-    setResource: (name: string, count: number) => call('PUT /api/resources/:name', { params: { name }, body: { count } }),
+    setResource: (name: string, count: number, create?: boolean) =>
+      call('PUT /api/resources/:name', { params: { name }, body: { count, create } }),
     deleteResource: (name: string) => call('DELETE /api/resources/:name', { params: { name } }),
     tokens: () => call('GET /api/tokens'),
     createToken: (body: BodyOf<'POST /api/tokens'>) => call('POST /api/tokens', { body }),
@@ -33,7 +34,7 @@ export function accessRoutes({ call }: RouteCalls) {
     handOver: (name: string, body: BodyOf<'POST /api/tenants/:name/hand-over'>) =>
       call('POST /api/tenants/:name/hand-over', { params: { name }, body }),
     secrets: (tenant?: string) => call('GET /api/secrets', { query: { tenant } }),
-    setSecret: (name: string, value: string, tenant?: string, access: Pick<SecretChange, 'owner' | 'shared'> = {}) =>
+    setSecret: (name: string, value: string, tenant?: string, access: Pick<SecretChange, 'owner' | 'shared' | 'create'> = {}) =>
       call('PUT /api/secrets/:name', { params: { name }, body: { value, tenant, ...access } }),
     deleteSecret: (name: string, tenant?: string, owner?: string) =>
       call('DELETE /api/secrets/:name', { params: { name }, query: { tenant, owner } }),

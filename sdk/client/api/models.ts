@@ -63,6 +63,7 @@ export function modelRoutes({ call }: RouteCalls, { get, post, postSlow, open }:
     /** The running and recent pulls of this coordinator. */
     pulls: () => call('GET /api/models/pulls'),
     pull: (id: string) => call('GET /api/models/pulls/:id', { params: { id } }),
+    dismissPull: (id: string) => call('POST /api/models/pulls/:id/dismiss', { params: { id } }),
     cancelPull: (id: string) => call('POST /api/models/pulls/:id/cancel', { params: { id } }),
     /** From `from` to before `to`, in milliseconds since 1970. */
     usage: (query: { from?: number; to?: number | undefined; tenant?: string | undefined } = {}) => call('GET /api/usage', { query }),

@@ -15,7 +15,8 @@ export function scheduleRoutes({ call, open }: RouteCalls) {
       return call('PUT /api/schedules/:name', { params: { name }, query: { tenant }, body: { ...settings, timeZone, jobs } });
     },
     schedule: (name: string, tenant?: string) => call('GET /api/schedules/:name', { params: { name }, query: { tenant } }),
-    scheduledJob: (name: string, tenant?: string) => call('GET /api/schedules/:name/job', { params: { name }, query: { tenant } }),
+    scheduledJob: (name: string, tenant?: string, step?: number) =>
+      call('GET /api/schedules/:name/job', { params: { name }, query: { tenant, step } }),
     scheduledInput: ({ name, tenant }: { name: string; tenant: string }, sha256: string, range?: string) =>
       open('GET /api/schedules/:name/input', { params: { name }, query: { tenant, sha256 }, range }),
     changeSchedule: (name: string, body: ScheduleChange, tenant?: string) =>

@@ -1,11 +1,12 @@
 import { sql } from 'kysely';
 
 import type { MachineLimits } from '#contract/agent/machine-limits.ts';
+import { listAfter, type ListChange } from '#contract/list-change.ts';
 import { type PoolRules, sortedNames } from '#contract/pools/pool-rules.ts';
 import type { PoolSettings } from '#contract/pools/pool-settings.ts';
 import { settingsAfter } from '#contract/setting.ts';
 
-import { type Autoscaler, FIRST_STAMP, type PoolMethods, poolsAfter, poolsField } from '../../pools.ts';
+import { type Autoscaler, FIRST_STAMP, type PoolMethods, poolsField } from '../../pools.ts';
 import { storableText } from '../../rules/storable-text.ts';
 import { type Database, inTransaction, type Tx } from '../transaction.ts';
 
@@ -43,24 +44,24 @@ export function namesColumn(names: readonly string[] | null | undefined): string
   return names == null || names.length === 0 ? null : JSON.stringify(sortedNames(names));
 }
 
-export function poolMethods(db: Database): PoolMethods {
-  /** Runs a change, and replaces the stamp, the version token that coordinators poll. The stamp's row lock serializes all changes. */
-  function changeWithNewStamp<T>(change: (tx: Tx) => Promise<T>): Promise<T> {
-    return inTransaction(db, async (tx) => {
-      await sql`
-        insert into pool_stamp (id, stamp) values ('grid', gen_random_uuid()::text) on conflict (id) do update set stamp = excluded.stamp
-      `.execute(tx);
-      return change(tx);
-    });
-  }
+/** Replaces the stamp, the version token that coordinators poll. Its row lock serializes all changes. */
+async function renewStamp(tx: Tx): Promise<void> {
+  await sql`
+    insert into pool_stamp (id, stamp) values ('grid', gen_random_uuid()::text) on conflict (id) do update set stamp = excluded.stamp
+  `.execute(tx);
+}
 
-  function changeColumn(column: 'limits' | 'settings', name: string, change: object): Promise<boolean> {
-    return changeWithNewStamp(async (tx) => {
-      const { rows } = await sql<{ old: object | null }>`select ${sql.ref(column)} as old from pools where name = ${name}`.execute(tx);
-      const json = JSON.stringify(settingsAfter(rows[0]?.old ?? {}, change));
-      await sql`update pools set ${sql.ref(column)} = nullif(${json}::jsonb, '{}') where name = ${name}`.execute(tx);
-      return rows.length === 1;
-    });
+/** Changes the pools to which a tenant's work is restricted. */
+export async function bindTenant(tx: Tx, tenant: string, change: ListChange): Promise<void> {
+  await renewStamp(tx);
+  const { rows } = await sql<{ pools: string[] }>`delete from pool_bindings where tenant = ${tenant} returning pools`.execute(tx);
+  const pools = namesColumn(listAfter(rows[0]?.pools, change));
+  if (pools !== null) tx.send(sql`insert into pool_bindings (tenant, pools) values (${tenant}, ${pools}::jsonb)`);
+}
+
+export function poolMethods(db: Database): PoolMethods {
+  function changeWithNewStamp<T>(change: (tx: Tx) => Promise<T>): Promise<T> {
+    return inTransaction(db, (tx) => renewStamp(tx).then(() => change(tx)));
   }
 
   return {
@@ -94,30 +95,31 @@ export function poolMethods(db: Database): PoolMethods {
         `.execute(tx);
         return rows.length === 1;
       }),
-    setPoolTenants: (name, tenants) =>
+    changePool: (name, { tenants, limits = {}, ...settings }) =>
       changeWithNewStamp(async (tx) => {
-        const { rows } = await sql`
-          update pools set tenants = ${namesColumn(tenants) ?? '[]'}::jsonb where name = ${name} returning name
+        const { rows } = await sql<{ tenants: string[]; limits: object | null; settings: object | null }>`
+          select tenants, limits, settings from pools where name = ${name}
         `.execute(tx);
-        return rows.length === 1;
+        const [old] = rows;
+        if (old === undefined) return false;
+        const merged = (before: object | null, change: object) =>
+          sql`nullif(${JSON.stringify(settingsAfter(before ?? {}, change))}::jsonb, '{}')`;
+        tx.send(sql`
+          update pools set tenants = ${namesColumn(listAfter(old.tenants, tenants)) ?? '[]'}::jsonb,
+            limits = ${merged(old.limits, limits)}, settings = ${merged(old.settings, settings)}
+          where name = ${name}
+        `);
+        return true;
       }),
-    changePoolLimits: (name, change) => changeColumn('limits', name, change),
-    changePoolSettings: (name, change) => changeColumn('settings', name, change),
     deletePool: (name) =>
       changeWithNewStamp(async (tx) => (await sql`delete from pools where name = ${name} returning name`.execute(tx)).rows.length === 1),
-    bindTenant: (tenant, pools) =>
-      changeWithNewStamp(async (tx) => {
-        await sql`delete from pool_bindings where tenant = ${tenant}`.execute(tx);
-        if (pools.length > 0)
-          await sql`insert into pool_bindings (tenant, pools) values (${tenant}, ${namesColumn(pools)}::jsonb)`.execute(tx);
-      }),
     changeDevices: (ids, change) =>
       changeWithNewStamp(async (tx) => {
         const { rows } = await sql<{ id: string; pools: string[] | null }>`
           select id, pools from devices where id = any(${ids}::text[]) order by id for no key update
         `.execute(tx);
         const name = change.name === undefined ? null : storableText(change.name);
-        const pools = rows.map((row) => namesColumn(poolsAfter(row.pools ?? [], change)));
+        const pools = rows.map((row) => namesColumn(listAfter(row.pools ?? [], change.pools)));
         await sql`
           update devices d
           set name = coalesce(${name}::text, d.name), trusted = coalesce(${change.trusted ?? null}::boolean, d.trusted), pools = c.pools::jsonb,

@@ -224,6 +224,7 @@ export const ROUTES: Readonly<Record<string, Row>> = {
   'POST /api/models/pull': { access: 'admin', body: the.pullRequest },
   'POST /api/models/preview': { access: 'admin', body: { source: 'hf:owner/repository/tiny.gguf', contextSize: 64 } },
   'POST /api/models/pulls/:id/cancel': { access: 'admin', of: the.endedPull, status: 409 },
+  'POST /api/models/pulls/:id/dismiss': { access: 'admin', of: the.endedPull },
   'GET /api/models/:name/fit': { access: 'anyKey', of: the.storedModel, query: { contextSize: '64', sequences: '1', kvCache: 'f16' } },
   'GET /api/models/pulls': { access: 'admin' },
   'GET /api/models/pulls/:id': { access: 'admin', of: the.pull },

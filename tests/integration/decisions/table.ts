@@ -30,6 +30,7 @@ export const EXEMPT: Readonly<Record<string, readonly string[]>> = {
     'POST /api/objects/sweep',
     'POST /api/models/preview',
   ],
+  'It hides a report that ends with its coordinator anyway.': ['POST /api/models/pulls/:id/dismiss'],
   'It uploads a file. The decisions that name the file need it after each restart.': [
     'POST /api/objects',
     'PUT /api/objects/:sha256',

@@ -60,6 +60,9 @@ describe('the settings of a model', () => {
 
   it('refuse what the model cannot have, and change nothing then', async () => {
     await expect(set({ aliases: ['coder'] }, 'narrow')).rejects.toMatchObject({ code: 'CONFLICT', path: 'aliases' });
+    await set({ fallback: 'coder' }, 'narrow');
+    await expect(set({ aliases: ['gpt-4o'] })).rejects.toThrow('the alias coder is the fallback of narrow');
+    await set({ fallback: null }, 'narrow');
     await expect(set({ aliases: ['narrow'] })).rejects.toMatchObject({ code: 'CONFLICT', path: 'aliases' });
     await expect(set({ kvCache: 'q8_0' }, 'narrow')).rejects.toMatchObject({ code: 'BAD_REQUEST', path: 'kvCache' });
     await expect(set({ contextSize: 65_536, aliases: [] })).rejects.toMatchObject({ code: 'BAD_REQUEST', path: 'contextSize' });

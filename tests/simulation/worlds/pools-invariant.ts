@@ -75,7 +75,7 @@ export function poolDice(seed: number, ids: readonly string[]) {
     (pools) => pools.changeDevice(pick(ids), { pools: [pick(POOLS)], trusted: chance() < 0.4 }),
     (pools) => pools.changeDevice(pick(ids), { trusted: chance() < 0.5 }),
     (pools) => pools.change(pick(POOLS), { tenants: some(TENANTS) }),
-    (pools) => pools.bind(pick(TENANTS), some(POOLS)),
+    (pools) => pools.changeTenant(pick(TENANTS), { pools: some(POOLS) }),
     (pools) => (chance() < 0.4 ? pools.delete(pick(POOLS)) : pools.create(pick(POOLS), some(TENANTS), true)),
   ];
   return { chance, pick, some, changes };

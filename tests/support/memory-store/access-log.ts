@@ -52,6 +52,24 @@ export function accessLogMethods(connection: Connection, tables: Tables): Access
         tx.remove(tables.signInCodes, hash);
         return code;
       }),
+    startRequest: (hash, at, since) =>
+      connection.transaction('startRequest', async (tx) => {
+        await tx.statement();
+        await tx.lock('token', [hash], 'update');
+        const found = tables.repeatableRequests.get(hash);
+        const earlier = found !== undefined && found.startedAt >= since ? found : null;
+        for (const [other, { startedAt }] of tables.repeatableRequests)
+          if (startedAt < since && other !== hash) tx.remove(tables.repeatableRequests, other);
+        if (earlier === null) tx.put(tables.repeatableRequests, hash, { startedAt: at, encryptedResponse: null });
+        return earlier;
+      }),
+    endRequest: (hash, encryptedResponse) =>
+      connection.transaction('endRequest', async (tx) => {
+        await tx.statement();
+        const row = tables.repeatableRequests.get(hash);
+        if (row && encryptedResponse !== null) tx.put(tables.repeatableRequests, hash, { ...row, encryptedResponse });
+        else if (row) tx.remove(tables.repeatableRequests, hash);
+      }),
     pruneSignIns: (at) =>
       connection.transaction('pruneSignIns', async (tx) => {
         await tx.statement();

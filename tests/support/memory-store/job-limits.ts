@@ -10,6 +10,7 @@ import { DEFAULT_POLICY, isFull } from '#store/tenant-policy.ts';
 
 import { attemptsOfShard, type MemoryJob, type Tables } from './tables.ts';
 import { storageLevelOf } from './tenant-storage.ts';
+import { UNLIMITED } from './serving.ts';
 import type { Connection } from './transaction.ts';
 
 function limitsOf(tables: Tables, name: string): TenantLimits {
@@ -73,7 +74,7 @@ export function jobLimitMethods(connection: Connection, tables: Tables): JobLimi
       const all = await connection.read('personLimits', () => new Map(tables.personLimits));
       return ({ tenant, name }) => all.get(tenant)?.get(personName(name)) ?? {};
     },
-    changePersonLimits: ({ tenant, name: keyName }, change) =>
+    changePersonLimits: ({ tenant, name: keyName }, change, rates) =>
       connection.transaction('changePersonLimits', async (tx) => {
         await tx.statement();
         const name = personName(keyName);
@@ -86,6 +87,10 @@ export function jobLimitMethods(connection: Connection, tables: Tables): JobLimi
         const people = new Map(tables.personLimits.get(tenant));
         tx.put(tables.personLimits, tenant, people.set(name, settingsAfter(people.get(name) ?? {}, change)));
         for (const job of above) tx.set<MemoryJob>(job, { row: { ...job.row, priority } });
+        if (rates !== undefined) {
+          const { key, ...limits } = rates;
+          tx.put(tables.keyLimits, key, { ...(tables.keyLimits.get(key) ?? UNLIMITED), ...limits });
+        }
         return ids;
       }),
     countedResources: () =>

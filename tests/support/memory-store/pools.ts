@@ -1,20 +1,32 @@
+import { listAfter, type ListChange } from '#contract/list-change.ts';
 import { type PoolRules, sortedNames } from '#contract/pools/pool-rules.ts';
 import { settingsAfter } from '#contract/setting.ts';
 
-import { type PoolMethods, poolsAfter, poolsField } from '#store/pools.ts';
+import { type PoolMethods, poolsField } from '#store/pools.ts';
 import { storableText } from '#store/rules/storable-text.ts';
 import type { MemoryDevice, Tables } from './tables.ts';
 import type { Connection, Transaction } from './transaction.ts';
+
+async function renewStamp(tx: Transaction, tables: Tables): Promise<void> {
+  await tx.statement();
+  await tx.lock('pool stamp', ['grid'], 'no key update');
+  tx.set(tables.poolStamp, { stamp: String(++tables.poolStamps) });
+  await tx.statement();
+}
+
+export async function bindTenant(tx: Transaction, tables: Tables, tenant: string, change: ListChange): Promise<void> {
+  await renewStamp(tx, tables);
+  const names = listAfter(tables.poolBindings.get(tenant), change);
+  if (names.length > 0) tx.put(tables.poolBindings, tenant, sortedNames(names));
+  else if (tables.poolBindings.has(tenant)) tx.remove(tables.poolBindings, tenant);
+}
 
 export function poolMethods(connection: Connection, tables: Tables): PoolMethods {
   const { pools, poolBindings, poolLimits, poolSettings, poolStamp } = tables;
 
   function stamped<T>(what: string, change: (tx: Transaction) => T | Promise<T>): Promise<T> {
     return connection.transaction(what, async (tx) => {
-      await tx.statement();
-      await tx.lock('pool stamp', ['grid'], 'no key update');
-      tx.set(poolStamp, { stamp: String(++tables.poolStamps) });
-      await tx.statement();
+      await renewStamp(tx, tables);
       return change(tx);
     });
   }
@@ -59,13 +71,11 @@ export function poolMethods(connection: Connection, tables: Tables): PoolMethods
         if (isNew) tx.put(pools, name, sortedNames(tenants));
         return isNew;
       }),
-    setPoolTenants: (name, tenants) =>
-      stamped('setPoolTenants', (tx) => {
-        if (pools.has(name)) tx.put(pools, name, sortedNames(tenants));
-        return pools.has(name);
+    changePool: (name, { tenants, limits = {}, ...settings }) =>
+      stamped('changePool', (tx) => {
+        if (pools.has(name)) tx.put(pools, name, sortedNames(listAfter(pools.get(name), tenants)));
+        return changeIn(tx, poolLimits, name, limits) && changeIn(tx, poolSettings, name, settings);
       }),
-    changePoolLimits: (name, change) => stamped('changePoolLimits', (tx) => changeIn(tx, poolLimits, name, change)),
-    changePoolSettings: (name, change) => stamped('changePoolSettings', (tx) => changeIn(tx, poolSettings, name, change)),
     deletePool: (name) =>
       stamped('deletePool', (tx) => {
         const exists = pools.has(name);
@@ -75,11 +85,6 @@ export function poolMethods(connection: Connection, tables: Tables): PoolMethods
         if (tables.autoscalers.has(name)) tx.remove(tables.autoscalers, name);
         return exists;
       }),
-    bindTenant: (tenant, names) =>
-      stamped('bindTenant', (tx) => {
-        if (names.length > 0) tx.put(poolBindings, tenant, sortedNames(names));
-        else if (poolBindings.has(tenant)) tx.remove(poolBindings, tenant);
-      }),
     changeDevices: (ids, change) =>
       stamped('changeDevices', async (tx) => {
         await tx.lock('device', sortedNames(ids), 'no key update');
@@ -87,7 +92,7 @@ export function poolMethods(connection: Connection, tables: Tables): PoolMethods
           const { pools: before = [], builder: wasBuilder, ...row } = device.row;
           const { name = row.name, trusted = row.trusted, builder = wasBuilder } = change;
           tx.set<MemoryDevice>(device, {
-            row: { ...row, name: storableText(name), trusted, ...(builder && { builder }), ...poolsField(poolsAfter(before, change)) },
+            row: { ...row, name: storableText(name), trusted, ...(builder && { builder }), ...poolsField(listAfter(before, change.pools)) },
           });
         }
       }),

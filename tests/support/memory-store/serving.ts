@@ -14,7 +14,7 @@ type Serving = Pick<
   | 'saveBatch' | 'updateBatch' | 'findBatch' | 'listBatches' | 'holdBatches' | 'cancelBatch' | 'recordBatchResults' | 'answeredLines' | 'batchResults'
 >; // prettier-ignore
 
-const UNLIMITED = { requestsPerMinute: null, tokensPerMinute: null, monthlyTokens: null };
+export const UNLIMITED = { requestsPerMinute: null, tokensPerMinute: null, monthlyTokens: null };
 
 const newestFirst = (a: { id: string; createdAt: number }, b: { id: string; createdAt: number }): number =>
   b.createdAt - a.createdAt || (a.id < b.id ? 1 : -1);

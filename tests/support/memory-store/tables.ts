@@ -11,7 +11,7 @@ import type { FormerKey } from '#contract/receipts/former-keys.ts';
 import type { NewNode, NodeIncarnation, NodeRow } from '#runtime/cluster/cluster-store.ts';
 
 import type { ChunkListRow } from '#store/chunk-lists.ts';
-import type { SignInCodeRow } from '#store/access-log.ts';
+import type { RepeatableRequestRow, SignInCodeRow } from '#store/access-log.ts';
 import type { MemoryDeployment } from '#store/rules/memory-deployments.ts';
 import type { BucketRead, BucketWrite } from '#store/buckets.ts';
 import type { EnvironmentRow } from '#store/environments.ts';
@@ -120,6 +120,7 @@ export interface Tables {
   /** By hash. */
   readonly apiKeys: Map<string, ApiKeyRow>;
   /** By hash. */
+  readonly repeatableRequests: Map<string, RepeatableRequestRow>;
   readonly signInCodes: Map<string, SignInCodeRow>;
   /** By request id. */
   readonly auditEvents: Map<string, AuditEvent>;
@@ -225,6 +226,7 @@ export function emptyTables(): Tables {
     secrets: new Map(),
     schedules: new Map(),
     apiKeys: new Map(),
+    repeatableRequests: new Map(),
     signInCodes: new Map(),
     auditEvents: new Map(),
     auditEventIds: 0,

@@ -1,6 +1,7 @@
 import { DEFAULT_POLICY, policyAfter, type TenantMethods } from '#store/tenant-policy.ts';
 import { handOverMethods } from './hand-over.ts';
 import { jobLimitMethods } from './job-limits.ts';
+import { bindTenant } from './pools.ts';
 import type { Tables } from './tables.ts';
 import { storageMethods } from './tenant-storage.ts';
 import type { Connection } from './transaction.ts';
@@ -10,13 +11,14 @@ export function tenantMethods(connection: Connection, tables: Tables): TenantMet
     ...storageMethods(connection, tables),
     ...handOverMethods(connection, tables),
     ...jobLimitMethods(connection, tables),
-    setTenantPolicy: (tenant, policy, _at, changed) =>
+    setTenantPolicy: (tenant, { pools, ...change }) =>
       connection.transaction('setTenantPolicy', async (tx) => {
+        if (pools !== undefined) await bindTenant(tx, tables, tenant, pools);
         await tx.statement();
         await tx.lock('tenant', [tenant], 'update');
-        const stored = tables.tenantPolicies.get(tenant) ?? policy;
-        const change = changed && Object.fromEntries(changed.map((field) => [field, Reflect.get(policy, field) ?? null]));
-        tx.put(tables.tenantPolicies, tenant, change ? policyAfter(stored, change) : { ...policy });
+        const policy = policyAfter(tables.tenantPolicies.get(tenant) ?? DEFAULT_POLICY, change);
+        tx.put(tables.tenantPolicies, tenant, policy);
+        return policy;
       }),
     tenantPolicies: () =>
       connection.read('tenantPolicies', () => {

@@ -117,7 +117,7 @@ it('counts the model requests that busy replicas leave waiting, and those of a t
       return (await waitingRequests(world.store, report)).map(({ tenant }) => tenant);
     }
     await world.store.createPool('hpc', ['physics'], 0);
-    await world.store.bindTenant('physics', ['hpc']);
+    await world.store.setTenantPolicy('physics', { pools: ['hpc'] }, 0);
     await world.stream(1);
     await world.host.advance(6 * SECOND);
     expect(await demand()).toEqual(['default']);

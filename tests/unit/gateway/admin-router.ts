@@ -3,6 +3,7 @@ import type { FastifyInstance } from 'fastify';
 import { KnownKeys } from '#actors/tenant/known-keys.ts';
 import { createRouter, type Serve } from '#gateway/http/router.ts';
 import { virtualHost } from '#runtime/simulation/virtual-host.ts';
+import { createMemoryStore } from '#tests/support/memory-store/memory-store.ts';
 
 /** A router that takes every API key for an admin's key with the id `key`. */
 export function adminRouter(app: FastifyInstance): Serve {
@@ -10,6 +11,7 @@ export function adminRouter(app: FastifyInstance): Serve {
   return createRouter(app, {
     tenants: tenants as never,
     jobOwners: { require: async () => {} } as never,
+    services: { store: createMemoryStore() } as never,
     knownKeys: new KnownKeys(),
     host: virtualHost(1),
   });

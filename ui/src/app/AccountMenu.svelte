@@ -33,7 +33,7 @@
       {#each diagnostics as { path, nav } (path)}<a href={path} onclick={close}>{nav?.label}</a>{/each}
     </section>
   {/if}
-  <section><button type="button" onclick={onsignout}>Sign out</button></section>
+  <section><button type="button" onclick={() => (close(), onsignout())}>Sign out</button></section>
 </div>
 
 <style>

@@ -4,31 +4,32 @@
   import { cliSignInLink } from '#contract/api/cli-sign-in.ts';
 
   import { browserTiming } from '../live/browser-timing.ts';
+  import { randomId } from '../live/random-id.ts';
   import { reactive } from '../live/reactive.svelte.ts';
   import { createNow } from '../parts/now.svelte.ts';
   import CliSignIn from '../routes/sign-in/CliSignIn.svelte';
   import SignIn from '../routes/sign-in/SignIn.svelte';
   import { provideNow, provideRouter, provideThemes } from './context.ts';
   import { createAuth } from './auth.ts';
-  import { clearDrafts } from './keep-draft.ts';
   import { createKeyStore, KEY_ITEM, keyFromFragment } from './key-store.ts';
   import { createRouter } from './router.ts';
   import { openSession } from './grid-connection.ts';
   import Shell from './Shell.svelte';
   import { createSignIn } from './sign-in.ts';
-  import { clearUserData, tolerantStorage } from './storage.ts';
+  import { clearUserData, tabStorage, tolerantStorage } from './storage.ts';
   import { createThemes } from './theme.ts';
 
   /** The composition root: it passes the browser's address, storage, clock and network down. */
-  const tabStorage = tolerantStorage(() => sessionStorage);
   const signIn = createSignIn({ fetch: (url, init) => fetch(url, init), storage: tabStorage });
   const storage = tolerantStorage(() => localStorage);
   const keys = createKeyStore(storage, tabStorage);
+  const SIGN_OUT_ITEM = 'corpgrid.last-sign-out';
+  catchUp();
   const cliStep = signIn.cliStep(location);
   if (cliStep?.request) history.replaceState(null, '', cliSignInLink(cliStep.request));
   let hasOwnKey = $state(keys.read() !== keys.shared());
   const signOuts = new BroadcastChannel('corpgrid.sign-out');
-  signOuts.addEventListener('message', leave);
+  signOuts.addEventListener('message', ({ data }: MessageEvent<string>) => leave(data));
   const auth = createAuth({
     keys,
     given: takeKey(),
@@ -62,7 +63,18 @@
   /** The back button may restore this page as it was when the browser left for the provider. */
   function onpageshow(event: PageTransitionEvent): void {
     if (event.persisted && (cliStep !== null || authState.current.phase === 'verifying')) location.reload();
+    else if (event.persisted && catchUp()) location.reload();
     else if (event.persisted) follow();
+  }
+  /** A tab that showed another site, or was discarded, has got no message of a sign-out. Returns whether it has missed one. */
+  function catchUp(): boolean {
+    const last = storage.getItem(SIGN_OUT_ITEM) ?? '';
+    const hasMissed = (tabStorage.getItem(SIGN_OUT_ITEM) ?? last) !== last;
+    const key = keys.read();
+    if (hasMissed && key !== null && key !== keys.shared()) void signIn.end(key);
+    if (hasMissed) sessionStorage.clear();
+    tabStorage.setItem(SIGN_OUT_ITEM, last);
+    return hasMissed;
   }
   function follow(): void {
     hasOwnKey = keys.read() !== keys.shared();
@@ -72,19 +84,20 @@
     if (key === KEY_ITEM || key === null) follow();
   }
   /** Each tab runs this when any of them signs out. */
-  function leave(): void {
+  function leave(signOut: string): void {
     for (const key of new Set([keys.read(), keys.shared()])) if (key !== null) void signIn.end(key);
     keys.setOwn(null);
     keys.clear();
     follow();
     // A page stores its input when it closes.
     flushSync();
-    clearDrafts();
     clearUserData();
+    for (const each of [storage, tabStorage]) each.setItem(SIGN_OUT_ITEM, signOut);
   }
   function onsignout(): void {
-    signOuts.postMessage(null);
-    leave();
+    const signOut = randomId();
+    signOuts.postMessage(signOut);
+    leave(signOut);
   }
   function onkeychoice(choice: 'earlier' | 'link'): void {
     const key = keys.read();

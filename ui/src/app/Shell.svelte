@@ -18,6 +18,7 @@
   import { focusRow } from './row-focus.ts';
   import type { Session } from './grid-connection.ts';
   import { createShortcutMatcher, type Shortcut } from './shortcuts.ts';
+  import SignOut from './SignOut.svelte';
   import TopBar from './TopBar.svelte';
 
   /** The frame of every signed-in page: navigation, the connection banner, link handling and shortcuts. */
@@ -33,6 +34,7 @@
   const address = reactive(router.address);
   const connection = reactive(session.socket.connection);
   let help: KeyboardHelp;
+  let signOut: SignOut;
   let main: HTMLElement;
   let isPaletteOpen = $state(false);
 
@@ -68,7 +70,7 @@
         ...pages.flatMap((page) => page.commands ?? []).flatMap(({ label, href, needs }) => (may(needs) ? [{ label, target: href }] : [])),
         { label: 'Switch the theme', detail: 't', keywords: 'dark light', target: () => themes.toggle() },
         { label: 'Show the keyboard shortcuts', detail: '?', keywords: 'help', target: () => help.toggle() },
-        { label: 'Sign out', target: props.onsignout },
+        { label: 'Sign out', target: () => signOut.start() },
       ],
     },
   ]);
@@ -132,7 +134,8 @@
 <svelte:window {onkeydown} {onclick} />
 
 <a class="skip" href="#main">Skip to the content</a>
-<TopBar {pages} current={match?.page} onsearch={() => (isPaletteOpen = true)} onhelp={() => help.toggle()} onsignout={props.onsignout} />
+<TopBar {pages} current={match?.page} onsearch={() => (isPaletteOpen = true)} onhelp={() => help.toggle()} onsignout={() => signOut.start()} />
+<SignOut bind:this={signOut} onsignout={props.onsignout} />
 <KeyboardHelp bind:this={help} {shortcuts} />
 {#if isPaletteOpen}<CommandPalette {commands} {onpick} onclose={() => (isPaletteOpen = false)} />{/if}
 

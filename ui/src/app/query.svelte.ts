@@ -6,7 +6,7 @@ export interface Query<P extends Params> {
   readonly current: ValuesOf<P>;
   /** The current address with these changes, for a link. */
   href(changes: Partial<ValuesOf<P>>): string;
-  /** Changes the address. By default it adds no history entry. */
+  /** Changes the address. By default it adds no history entry. It does nothing once the user has left the page. */
   set(changes: Partial<ValuesOf<P>>, how?: 'push' | 'replace'): void;
 }
 
@@ -14,13 +14,19 @@ export interface Query<P extends Params> {
 export function useQuery<P extends Params>(params: P): Query<P> {
   const router = useRouter();
   const address = reactive(router.address);
-  const current = $derived(readQuery(params, address.current.search));
+  const { pathname } = router.address.get();
+  // No `$derived`: a request may end after its component, and then read or change the query.
+  let last: { search: string; values: ValuesOf<P> } | undefined;
   const href = (changes: Partial<ValuesOf<P>>): string => address.current.pathname + changeQuery(params, address.current.search, changes);
   return {
     get current() {
-      return current;
+      const { search } = address.current;
+      if (last?.search !== search) last = { search, values: readQuery(params, search) };
+      return last.values;
     },
     href,
-    set: (changes, how = 'replace') => router.go(href(changes), how),
+    set(changes, how = 'replace') {
+      if (router.address.get().pathname === pathname) router.go(href(changes), how);
+    },
   };
 }

@@ -6,8 +6,23 @@ export interface Storage {
   removeItem(name: string): void;
 }
 
+export const tabStorage = tolerantStorage(() => sessionStorage);
+/** The drafts of this tab's forms, with the values that must not be stored (keep-draft.svelte.ts). */
+export const drafts = new Map<string, unknown>();
+
+/** The number of the playground's conversations in this browser. */
+export function countConversations(): number {
+  try {
+    const names = Object.keys(localStorage).filter((name) => name.startsWith(CONVERSATIONS_ITEM));
+    return names.flatMap((name) => JSON.parse(localStorage.getItem(name) ?? '[]') as unknown[]).length;
+  } catch {
+    return 0;
+  }
+}
+
 /** Removes what a user has entered: the playground's conversations, and all that this tab stores. */
 export function clearUserData(): void {
+  drafts.clear();
   try {
     sessionStorage.clear();
     for (const name of Object.keys(localStorage)) if (name.startsWith(CONVERSATIONS_ITEM)) localStorage.removeItem(name);

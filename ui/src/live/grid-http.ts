@@ -3,7 +3,7 @@ import { type ApiRequest, requestInit } from '#sdk/client/api/transport.ts';
 import { createGridApi, type GridApi } from '#sdk/client/grid-api.ts';
 
 import { asProblem, GridProblem, UNREACHABLE } from './problem.ts';
-import { createRequestIds } from './request-ids.ts';
+import { withId } from './request-ids.ts';
 
 /** A file to save. */
 export interface Download {
@@ -47,21 +47,22 @@ export function createGridHttp(options: { base: string; key: string; fetch: Fetc
     return answer;
   }
   const bytesOf = async (answer: Response): Promise<Uint8Array<ArrayBuffer>> => new Uint8Array(await answer.arrayBuffer());
-  const withId = createRequestIds();
   const read = async (request: ApiRequest): Promise<unknown> => (await open(request)).json();
   function json(request: ApiRequest): Promise<unknown> {
-    if (request.method !== 'POST') return read(request);
-    return withId([request.path, request.body], (id) => read({ ...request, headers: { 'idempotency-key': id, ...request.headers } }));
+    if (request.method === 'GET') return read(request);
+    return withId(request.path, [request.method, request.body], (id) =>
+      read({ ...request, headers: { 'idempotency-key': id, ...request.headers } }),
+    );
   }
   const api = createGridApi({ open, json });
 
   return {
     ...api,
     // These routes store the id with their effect, so it also holds across a restart of the coordinator.
-    retry: (job, again, ...rest) => withId([job, rest], (id) => api.retry(job, again ?? id, ...rest)),
-    rollback: (at, to) => withId([at, to], (id) => api.rollback(at, { id, ...to })),
+    retry: (job, again, ...rest) => withId('/api/retries', [job, rest], (id) => api.retry(job, again ?? id, ...rest)),
+    rollback: (at, to) => withId('/api/rollbacks', [at, to], (id) => api.rollback(at, { id, ...to })),
     callEntity: (at, entity, body, signal) =>
-      withId([at, entity, body], (id) =>
+      withId('/api/calls', [at, entity, body], (id) =>
         api.callEntity(at, entity, { ...body, calls: body.calls.map((call, n) => ({ key: `${id}/${n}`, ...call })) }, signal),
       ),
     async resultFile(job, fallbackName) {

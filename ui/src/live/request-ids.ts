@@ -1,22 +1,37 @@
+import { tabStorage } from '../app/storage.ts';
 import { GridProblem, isTransient } from './problem.ts';
 import { randomId } from './random-id.ts';
 
+/** The ids of the requests without a response, by path and checksum. Like a form's draft, they outlast a reload. */
+const ITEM = 'corpgrid.unanswered';
+/** After a change of one of these, an earlier response may describe something that is gone, such as a revoked key. */
+const REVERSIBLE = /^\/api\/(keys|tokens|pools|tenants|secrets|resources|schedules|notices)\b/;
+
+const unanswered = (): Record<string, string> => JSON.parse(tabStorage.getItem(ITEM) ?? '{}') as Record<string, string>;
+
+function forget(isAnswered: (name: string) => boolean): void {
+  tabStorage.setItem(ITEM, JSON.stringify(Object.fromEntries(Object.entries(unanswered()).filter(([name]) => !isAnswered(name)))));
+}
+
+/** FNV-1a. A request may contain secrets, so it is not stored itself. */
+function checksumOf(text: string): number {
+  return new TextEncoder().encode(text).reduce((sum, byte) => Math.imul(sum ^ byte, 0x0100_0193), 0x811c_9dc5);
+}
+
 /**
- * Returns a function that gives a request an id. The same request gets the same id until the grid has performed or refused it, so repeating
- * it after a lost response has one effect.
+ * Gives a request an id. The same request gets the same id until the grid has performed or refused it, so repeating it after a lost response
+ * has one effect.
  */
-export function createRequestIds(): <T>(request: unknown, send: (id: string) => Promise<T>) => Promise<T> {
-  const unanswered = new Map<string, string>();
-  return async (request, send) => {
-    const text = JSON.stringify(request);
-    const id = unanswered.get(text) ?? randomId();
-    unanswered.delete(text);
-    try {
-      return await send(id);
-    } catch (error) {
-      const isRefused = error instanceof GridProblem && !isTransient(error.problem) && error.problem.code !== 'INTERNAL';
-      if (!isRefused) unanswered.set(text, id);
-      throw error;
-    }
-  };
+export async function withId<T>(path: string, request: unknown, send: (id: string) => Promise<T>): Promise<T> {
+  const name = `${path} ${checksumOf(JSON.stringify(request))}`;
+  const id = unanswered()[name] ?? randomId();
+  tabStorage.setItem(ITEM, JSON.stringify({ ...unanswered(), [name]: id }));
+  try {
+    const response = await send(id);
+    forget((other) => other.startsWith(REVERSIBLE.exec(path)?.[0] ?? name));
+    return response;
+  } catch (error) {
+    if (error instanceof GridProblem && !isTransient(error.problem) && error.problem.code !== 'INTERNAL') forget((other) => other === name);
+    throw error;
+  }
 }

@@ -1,13 +1,14 @@
 <script lang="ts">
-  import { type ComponentProps, onMount } from 'svelte';
+  import { type ComponentProps, onMount, setContext } from 'svelte';
 
   import Dialog from './Dialog.svelte';
 
   /**
-   * A dialog that is open for as long as it is rendered, so its content starts fresh each time. `onclose` must remove it. By default a click
+   * A dialog that is open for as long as it is rendered, so its content starts fresh each time, except for a form's draft. `onclose` must remove it. By default a click
    * beside it does not close it: that would discard input, or a secret that is shown only once.
    */
   const props: ComponentProps<typeof Dialog> & { onclose: () => void } = $props();
+  setContext('modal title', () => props.title);
   let dialog: Dialog;
   onMount(() => dialog.open());
 </script>

@@ -13,7 +13,7 @@
 
 <Notice tone={again ? 'warn' : 'bad'} role={again ? 'status' : 'alert'}>
   {#if title}<p><b>{title}</b></p>{/if}
-  <p><Sentence text={problem.message} /></p>
+  <p><Sentence text={problem.message} isVerbatim /></p>
   {#if again}<p>This page retries automatically.</p>{:else if problem.fix}<p><Sentence text={problem.fix} /></p>{/if}
   <p class="code"><code>{problem.code}</code>{#if problem.requestId && !again}<span class="quiet">&nbsp;request <code>{problem.requestId}</code></span>{/if}</p>
 </Notice>

@@ -3,8 +3,8 @@
 
   import Field from './Field.svelte';
 
-  /** With `rows` it is a text area. */
-  type Props = Pick<HTMLInputAttributes, 'name' | 'placeholder' | 'required' | 'maxlength' | 'list' | 'disabled'> & { label: string; hint?: string; value: string; rows?: number };
+  /** With `rows` it is a text area. With `data-secret`, no draft has its value. */
+  type Props = Pick<HTMLInputAttributes, 'name' | 'placeholder' | 'required' | 'maxlength' | 'list' | 'disabled'> & { label: string; hint?: string; value: string; rows?: number; 'data-secret'?: true };
   let { label, hint, value = $bindable(), rows, ...rest }: Props = $props();
 </script>
 

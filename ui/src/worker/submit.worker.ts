@@ -3,7 +3,8 @@ import '../app/no-eval.ts';
 import { expose } from 'comlink';
 
 import type { RetryChanges } from '#contract/api/retry.ts';
-import type { NewSchedule } from '#contract/schedules/schedules.ts';
+import type { NewSchedule, ScheduleChange } from '#contract/schedules/schedules.ts';
+import { sha256Of } from '#runtime/files/file-platform.ts';
 import { packJob, packJobs, type PackedJob } from '#sdk/client/pack-job.ts';
 import { type LeftOut, TOOL_FILE } from '#sdk/client/pack/left-out.ts';
 import type { PackOptions } from '#sdk/client/pack/packing.ts';
@@ -12,7 +13,7 @@ import { jobOfFlags, namingFlags } from '#sdk/client/run-flags/job-of-flags.ts';
 import { submitPacked, uploadJobs } from '#sdk/client/submit-job.ts';
 
 import { createGridHttp, type GridHttp } from '../live/grid-http.ts';
-import { randomId } from '../live/random-id.ts';
+import { idFrom } from '../live/random-id.ts';
 import { mountFiles, type DroppedFile } from '../platform/mounted-files.ts';
 import type { Earlier } from '../routes/jobs/new/earlier-job.ts';
 import { FORM_LABELS } from '../routes/jobs/new/field-names.ts';
@@ -30,6 +31,9 @@ export type JobRequest =
 
 export type ScheduleRequest = Omit<NewSchedule, 'jobs' | 'timeZone'> & { name: string; timeZone: string; tenant?: string };
 
+/** A new schedule, or the change of an existing one that goes with its new jobs. */
+export type ScheduleOrder = ScheduleRequest | { name: string; tenant: string; change: ScheduleChange };
+
 export interface PackSummary {
   readonly warnings: readonly string[];
   /** Without the files of editors and file managers. */
@@ -45,8 +49,19 @@ let retried: { readonly job: string; readonly id: string; readonly changes: Retr
 
 const httpOf = (key: string): GridHttp => createGridHttp({ base: '', key, fetch: (url, init) => fetch(url, init) });
 
+/** The same form gives the same ids, so submitting it again after a lost response creates no second job. */
+function idsOf(formId: string, request: JobRequest, files: readonly DroppedFile[]): () => string {
+  const versions = files.map(({ path, file }) => [path, file.size, file.lastModified].join()).sort();
+  let state = JSON.stringify([formId, request, versions]);
+  return () => {
+    state = sha256Of(new TextEncoder().encode(state));
+    return idFrom(Array.from(state, (digit) => parseInt(digit, 16)));
+  };
+}
+
 const submitter = {
   pack(
+    formId: string,
     request: JobRequest,
     files: readonly DroppedFile[],
     key: string,
@@ -55,13 +70,14 @@ const submitter = {
   ): Promise<Outcome<PackSummary>> {
     return outcomeOf(async () => {
       mountFiles(files);
+      const newId = idsOf(formId, request, files);
       let comparison: Comparison | undefined;
       const earlier = 'jobFile' in request ? undefined : request.earlier;
       const fetchInput = (sha256: string, range?: string): Promise<Response> =>
         earlier?.schedule
           ? httpOf(key).scheduledInput(earlier.schedule, sha256, range)
           : httpOf(key).jobInput(earlier?.id ?? '', sha256, range);
-      if ('jobFile' in request) packed = await packJobs(request.jobFile, randomId, {}, { onProgress: onStep, isScheduled });
+      if ('jobFile' in request) packed = await packJobs(request.jobFile, newId, {}, { onProgress: onStep, isScheduled });
       else {
         const { job } = jobOfFlags(request.command, request.flags, FORM_LABELS);
         const again: PackOptions | undefined = earlier && {
@@ -73,10 +89,10 @@ const submitter = {
           },
         };
         const options = { fromFlags: true, labels: FORM_LABELS, outFolders: ['/results'], onProgress: onStep, isScheduled, ...again };
-        packed = [await packJob(job, '/', randomId(), options).catch((error: unknown) => Promise.reject(namingFlags(error)))];
+        packed = [await packJob(job, '/', newId(), options).catch((error: unknown) => Promise.reject(namingFlags(error)))];
       }
       retried =
-        earlier?.isRetry && packed[0] ? { job: earlier.id, id: randomId(), changes: retryChanges(earlier, packed[0].spec) } : undefined;
+        earlier?.isRetry && packed[0] ? { job: earlier.id, id: newId(), changes: retryChanges(earlier, packed[0].spec) } : undefined;
       const sources = 'jobFile' in request ? {} : { dropped: files, comparison, fetchInput };
       const previews = await Promise.all(packed.map((job) => previewOf(job, sources)));
       return {
@@ -89,8 +105,8 @@ const submitter = {
   },
 
   /** Resolves to the ids of the jobs; a `schedule` has none yet. After a failure it may be called again, and creates no job twice. */
-  submit(key: string, onBytes: (sent: number, total: number) => void, schedule?: ScheduleRequest): Promise<Outcome<string[]>> {
-    const { submit, saveSchedule, retry } = httpOf(key);
+  submit(key: string, onBytes: (sent: number, total: number) => void, schedule?: ScheduleOrder): Promise<Outcome<string[]>> {
+    const { submit, saveSchedule, changeSchedule, retry } = httpOf(key);
     const client = { ...browserUploads(key), submit };
     // The objects must stay readable for another try. The page ends the worker, which frees them.
     const jobs = packed.map((job) => ({ ...job, close() {} }));
@@ -100,7 +116,15 @@ const submitter = {
     }
     if (schedule === undefined) return outcomeOf(async () => (await submitPacked(client, jobs, { onBytes })).map(({ id }) => id));
     const { name, ...options } = schedule;
-    return outcomeOf(() => uploadJobs(client, jobs, { onBytes }).then(async () => (await saveSchedule(name, jobs, options), [])));
+    const save = (): Promise<unknown> =>
+      'change' in options
+        ? changeSchedule(name, { ...options.change, jobs: jobs.map(({ id, spec, notify }) => ({ id, spec, notify })) }, options.tenant)
+        : saveSchedule(name, jobs, options);
+    return outcomeOf(() =>
+      uploadJobs(client, jobs, { onBytes })
+        .then(save)
+        .then(() => []),
+    );
   },
 };
 

@@ -7,6 +7,7 @@ import { AdapterScale } from '#contract/inference/adapted-model.ts';
 import { libraryNameFix, withHubScheme } from '#contract/inference/hub-names.ts';
 import { contextNote } from '#contract/inference/model-fit.ts';
 import { type ModelReport, PullEngine, type PullModel } from '#contract/inference/models.ts';
+import { listAfter } from '#contract/list-change.ts';
 import { Quantization } from '#contract/inference/quantization.ts';
 import { GridError } from '#runtime/errors.ts';
 import { refuseUrl } from '#runtime/files/local-path.ts';
@@ -127,7 +128,18 @@ async function pull(source: string, options: PullOptions, progress: Progress): P
   // Undefined fields are not sent.
   const { sha256, base, scale, quantize, engine } = options;
   const { trustedOnly, pools } = changeOf(options);
-  const wanted = { source, name: options.name, sha256, contextSize, base, scale, quantize, engine, trustedOnly, pools };
+  const wanted = {
+    source,
+    name: options.name,
+    sha256,
+    contextSize,
+    base,
+    scale,
+    quantize,
+    engine,
+    trustedOnly,
+    pools: pools && listAfter([], pools),
+  };
   const name = await addFile(client, options.projector === undefined ? wanted : { ...wanted, withProjector: false }, progress);
   if (typeof options.projector === 'string')
     await addFile(client, { source: sourceOf(options.projector), name, asProjector: true }, progress);

@@ -65,3 +65,11 @@ it('limits the failures of a key per minute, and skips those of unauthenticated 
   await log.close();
   expect(state.stored.map(({ status }) => status)).toEqual([...Array.from({ length: MAX_FAILURES_PER_MINUTE }, () => 403), 201, 403]);
 });
+
+it.each<[string, object, object]>([
+  ['PUT /api/devices/:id', { builder: true, pools: { add: ['a'], remove: ['b'] } }, { builder: true, pools: ['+a', '−b'] }],
+  ['PUT /api/models/:name/settings', { sampling: { temperature: 0.2 }, system: 'Be brief' }, { temperature: 0.2, system: 'changed' }],
+  ['PUT /api/deployments/:name/limits', { entities: 7 }, { entities: 7 }],
+])('records the changed fields of %s', (action, body, details) => {
+  expect(auditEntry({ action, body, requestId: 'r', address: undefined, by: BY, status: 200, response: {} }).details).toEqual(details);
+});

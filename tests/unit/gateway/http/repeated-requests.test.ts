@@ -1,22 +1,44 @@
 import type { FastifyRequest } from 'fastify';
 import { expect, it } from 'vitest';
 
-import { handlingOnce } from '#gateway/http/repeated-requests.ts';
-import type { Clock } from '#runtime/actor/host.ts';
+import { handleOnce } from '#gateway/http/repeated-requests.ts';
+import { GridError } from '#runtime/errors.ts';
+import { createMemoryStore } from '#tests/support/memory-store/memory-store.ts';
 
-it('handles a request once for ten minutes, unless it failed or its caller, key, URL or body differs', async () => {
-  let now = 0;
+const DAY = 86_400_000;
+const headers = { authorization: 'Bearer ann', 'idempotency-key': 'a' };
+const request = (change: object = {}): FastifyRequest => ({ headers, url: '/a', body: { n: 1 }, ...change }) as never;
+
+it('handles a request once for a day, unless it was refused or its caller, key, URL or body differs', async () => {
+  const store = createMemoryStore();
   let runs = 0;
-  const once = handlingOnce({ now: () => now } as Clock);
-  function send(change: object = {}, keyId = 'ann', handle = (): unknown => ++runs): unknown {
-    return once({ headers: { 'idempotency-key': 'a' }, url: '/a', body: { n: 1 }, ...change } as FastifyRequest, keyId, handle);
-  }
-  await expect(send({}, 'ann', () => Promise.reject(new Error('refused')))).rejects.toThrow('refused');
-  expect(await Promise.all([send(), send()])).toEqual([1, 1]);
-  const others = [send({}, 'ben'), send({ url: '/b' }), send({ body: { n: 2 } }), send({ headers: {} }), send({ headers: {} })];
-  expect(await Promise.all(others)).toEqual([2, 3, 4, 5, 6]);
-  now = 599_999;
-  expect(await send()).toBe(1);
-  now = 600_000;
-  expect(await send()).toBe(7);
+  const send = (change?: object, at = 0): Promise<unknown> => handleOnce(store, request(change), at, () => ++runs);
+  await expect(handleOnce(store, request(), 0, () => Promise.reject(new GridError('CONFLICT', 'refused')))).rejects.toThrow('refused');
+  expect([await send(), await send()]).toEqual([1, 1]);
+  const others = [
+    { headers: { ...headers, authorization: 'Bearer ben' } },
+    { url: '/b' },
+    { body: { n: 2 } },
+    { headers: {} },
+    { headers: {} },
+  ];
+  for (const change of others) expect(await send(change)).toBe(runs);
+  expect([runs, await send({}, DAY), await send({}, DAY + 1)]).toEqual([6, 1, 7]);
+});
+
+it('does not repeat a request whose outcome is unknown', async () => {
+  const store = createMemoryStore();
+  let runs = 0;
+  const send = (at: number): Promise<unknown> => handleOnce(store, request(), at, () => Promise.reject(new Error(`crash ${++runs}`)));
+  await expect(send(0)).rejects.toThrow('crash 1');
+  await expect(send(29_999)).rejects.toMatchObject({ code: 'BUSY' });
+  await expect(send(30_000)).rejects.toThrow('may have taken effect');
+});
+
+it('stores no readable response', async () => {
+  const stored: string[] = [];
+  const store = createMemoryStore();
+  const endRequest = (hash: string, response: string): Promise<void> => (stored.push(response), store.endRequest(hash, response));
+  await handleOnce({ ...store, endRequest }, request(), 0, () => ({ key: 'a secret' }));
+  expect(stored.map((text) => Buffer.from(text, 'base64').includes('a secret'))).toEqual([false]);
 });

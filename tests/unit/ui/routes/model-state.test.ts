@@ -39,7 +39,12 @@ describe('the settings form', () => {
       sampling: { ...before.sampling, topK: null, temperature: 0 },
     };
     const change = ConfigureModel.parse(changeOf(before, after));
-    expect(change).toEqual({ contextSize: 'auto', sequences: null, aliases: ['a', 'b', 'c'], sampling: { topK: null, temperature: 0 } });
+    expect(change).toEqual({
+      contextSize: 'auto',
+      sequences: null,
+      aliases: { add: ['a', 'b', 'c'], remove: [] },
+      sampling: { topK: null, temperature: 0 },
+    });
     expect(fitQueryOf(change)).toBe('sequences=auto');
   });
 });

@@ -1,6 +1,6 @@
 import type { ProblemJson } from '#contract/api/live.ts';
 
-import { codeParts } from '../sentence.ts';
+import { inUiWords } from '../ui-words.ts';
 
 function fieldNamed(form: HTMLFormElement, name: string): HTMLInputElement | undefined {
   const field = form.elements.namedItem(name);
@@ -12,13 +12,16 @@ export function fieldOfProblem(form: HTMLFormElement, { path = '' }: ProblemJson
   return fieldNamed(form, path) ?? fieldNamed(form, path.split(/[.[]/)[0] ?? '');
 }
 
+/** The label of the field for this name or flag. */
+export function labelInForm(form: HTMLFormElement, name: string): string | undefined {
+  const bare = name.replace(/^--(no-)?/, '');
+  return (fieldNamed(form, `--${bare}`) ?? fieldNamed(form, bare))?.labels?.[0]?.textContent;
+}
+
 /** Words an error with the form's labels: that of its field, and those of the fields that stand for the flags in its fix. */
 export function problemInForm(form: HTMLFormElement, problem: ProblemJson): ProblemJson {
-  const labelOf = (field: HTMLInputElement | undefined): string | undefined => field?.labels?.[0]?.textContent.replace(/.+/, '“$&”');
-  const flagLabel = (flag: string): string => labelOf(fieldNamed(form, flag) ?? fieldNamed(form, flag.slice(2))) ?? flag;
-  const label = labelOf(fieldOfProblem(form, problem));
-  // A flag within code belongs to a whole command.
-  const fix = codeParts(problem.fix ?? '').map(({ text, code }) => (code ? `\`${text}\`` : text.replaceAll(/--\w[\w-]*/g, flagLabel)));
+  const label = fieldOfProblem(form, problem)?.labels?.[0]?.textContent.replace(/.+/, '“$&”');
   const message = label === undefined || problem.message.includes(label) ? problem.message : `${label}: ${problem.message}`;
-  return { ...problem, message, fix: fix.join('') };
+  const fix = inUiWords(problem.fix ?? '', (flag) => labelInForm(form, flag));
+  return { ...problem, message, fix };
 }

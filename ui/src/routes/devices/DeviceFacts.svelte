@@ -67,7 +67,7 @@
 
 {#if device.outdated && device.state !== 'revoked' && !device.retired}
   <Notice tone="warn">
-    <p>Its agent is outdated, and gets no work. <Sentence text={updateAdvice(device)} /></p>
+    <p>Its agent is outdated, and gets no work. <Sentence text={updateAdvice(device)} isVerbatim /></p>
     {#if device.update?.state === 'failed'}<p>Its last update failed: {device.update.reason}</p>{/if}
   </Notice>
 {/if}

@@ -29,8 +29,8 @@
     {/snippet}
   </DataTable>
   {#each gpus as gpu, index (index)}
-    {#if gpu.notOffered !== undefined}<p class="quiet">GPU {index} is not offered: <Sentence text={gpu.notOffered} isFragment /></p>{/if}
-    {#if gpu.unused !== null}<p class="quiet">GPU {index} runs no models: <Sentence text={gpu.unused} isFragment /></p>{/if}
+    {#if gpu.notOffered !== undefined}<p class="quiet">GPU {index} is not offered: <Sentence text={gpu.notOffered} isFragment isVerbatim /></p>{/if}
+    {#if gpu.unused !== null}<p class="quiet">GPU {index} runs no models: <Sentence text={gpu.unused} isFragment isVerbatim /></p>{/if}
   {/each}
 </Section>
 

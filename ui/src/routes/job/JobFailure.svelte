@@ -29,7 +29,7 @@
     {#if failed !== null}
       <p>
         <b>{summary.shards === 1 ? 'Failed' : `Shard ${count(failed.shard)}${input === '' ? '' : ` (${input})`} failed`}{failed.deviceName === null ? '' : ` on ${failed.deviceName}`}.</b>
-        {#if failed.failure}<Sentence text={headlineOf(failed.failure)} />{/if}
+        {#if failed.failure}<Sentence text={headlineOf(failed.failure)} isVerbatim />{/if}
         {#if limitFlag}In the job form, this limit is {fieldName(limitFlag)}.{/if}
       </p>
       {#if failed.failedOutput}<p>The Output tab has the files that it left.</p>{:else if failed.attachment}<p>The Output tab has what it printed.</p>{/if}

@@ -79,7 +79,7 @@
   {#if summary.waiting}
     {const { status, text, ahead, lacks, queue } = $derived(summary.waiting)}
     <Notice tone={status === 'unplaceable' ? 'warn' : 'note'} role="status">
-      <p>{#if ahead}Waiting behind <a href={jobHref(ahead.id)}>{ahead.name}</a>{text.slice(`behind ${ahead.name}`.length).replaceAll('`', '')}.{:else}<Sentence {text} />{/if}</p>
+      <p>{#if ahead}Waiting behind <a href={jobHref(ahead.id)}>{ahead.name}</a><Sentence text={text.slice(`behind ${ahead.name}`.length)} isFragment />.{:else}<Sentence {text} />{/if}</p>
       {#if queue}<QueueFacts {queue} />{/if}
       {#if lacks}<DeviceLacks {lacks} />{/if}
       {#if status === 'unplaceable'}<p>The job starts when a suitable device joins.{lacks ? '' : ' Otherwise cancel it and ask for less.'}</p>{/if}
@@ -96,7 +96,7 @@
   {/if}
   {#if summary.repairedBy}<Notice tone="warn"><p>Some shards lacked files of their submitter, and were repeated. <a href={jobHref(summary.repairedBy)}>The repair</a> has this job’s results.</p></Notice>{/if}
   {#if summary.repairOf}<p class="quiet">This job repeats the shards of <a href={jobHref(summary.repairOf)}>an earlier job</a> that lacked files.</p>{/if}
-  {#if summary.reused === 0}<WhyNotReused job={summary.id} />{/if}
+  {#if summary.reused === 0 && !summary.inherited}<WhyNotReused job={summary.id} />{/if}
   {#if isGrowing(summary)}<p class="quiet">This job is open: its client can add more shards.</p>{/if}
   {#each summary.notes ?? [] as line (line)}<p class="quiet"><Sentence text={line} /></p>{/each}
   {#if byTrusted}<p class="quiet">Where fewer devices than the quorum agreed, a trusted device decided.</p>{/if}

@@ -10,7 +10,6 @@
   import { count, counted } from '../../parts/format.ts';
   import Problem from '../../parts/Problem.svelte';
   import Sentence from '../../parts/Sentence.svelte';
-  import { fieldName } from '../jobs/new/field-names.ts';
   import DeviceLacks from './DeviceLacks.svelte';
   import QueueFacts from './QueueFacts.svelte';
 
@@ -25,8 +24,6 @@
   const { job, shard, waiting = 1, isStalled = false }: Props = $props();
   const { socket, timing } = useSession();
 
-  /** The flags that the text of a reason advises. */
-  const REASON_FLAGS: Readonly<Record<string, string | undefined>> = { power: '--power', models: '--memory' };
   const REFRESH_MS = 3_000;
   let open = false;
   let details: HTMLDetailsElement;
@@ -41,11 +38,6 @@
     open = false;
     cancel();
   });
-
-  function fieldNote(reason: string): string {
-    const flag = REASON_FLAGS[reason];
-    return flag === undefined ? '' : `; in the job form, that is ${fieldName(flag)}`;
-  }
 
   function follow(isOpen: boolean): void {
     open = isOpen;
@@ -76,7 +68,7 @@
     {#if why.reasons.length > 0}
       <ul aria-label="Devices by reason">
         <li><b>{count(why.eligible)}</b> of {counted(why.devices, 'device')} could take {shard === undefined ? 'one' : 'it'} now</li>
-        {#each why.reasons as { reason, devices, text } (reason)}<li><b>{count(devices)}</b> <Sentence text={textAfterCount({ devices, text }) + fieldNote(reason)} isFragment /></li>{/each}
+        {#each why.reasons as { reason, devices, text } (reason)}<li><b>{count(devices)}</b> <Sentence text={textAfterCount({ devices, text })} isFragment /></li>{/each}
       </ul>
     {/if}
   {:else}

@@ -7,7 +7,7 @@
 
   import { Quantization } from '#contract/inference/quantization.ts';
   import { useSession } from '../../app/context.ts';
-  import { keepDraft } from '../../app/keep-draft.ts';
+  import { keepDraft } from '../../app/keep-draft.svelte.ts';
   import { Action } from '../../parts/action.svelte.ts';
   import Button from '../../parts/Button.svelte';
   import CheckField from '../../parts/CheckField.svelte';
@@ -97,7 +97,7 @@
         {#if preview}
           {const { architecture, contextLength } = $derived(preview.facts)}
           <p><b>{preview.file ?? preview.name}</b>: {bytes(preview.size)} to download{preview.isConverted ? ' and convert' : ''}, {kindOf(preview.facts)} ({architecture}){contextLength === null ? '' : `, trained for ${counted(contextLength, 'token')}`}</p>
-          {#if preview.engineNote}<p class="quiet">{preview.engineNote}</p>{/if}
+          {#if preview.engineNote}<p class="quiet"><Sentence text={preview.engineNote} /></p>{/if}
           {#if preview.contextCost}<p class="quiet"><Sentence text={contextNote(preview.name, preview) ?? ''} /></p>{/if}
           {#if preview.missingDiskBytes > 0}<Notice tone="bad"><p>The coordinator's disk lacks {bytes(preview.missingDiskBytes)} for this download.</p></Notice>{/if}
           <FitTable fit={preview} />

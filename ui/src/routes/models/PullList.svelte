@@ -6,7 +6,6 @@
   import { useNow, useSession } from '../../app/context.ts';
   import { modelHref } from '../../app/links.ts';
   import { usePolled } from '../../app/polled.svelte.ts';
-  import { tolerantStorage } from '../../app/storage.ts';
   import { Action } from '../../parts/action.svelte.ts';
   import Button from '../../parts/Button.svelte';
   import Cell from '../../parts/Cell.svelte';
@@ -24,15 +23,7 @@
   const POLL_MS = 1_000;
   const watched = new SvelteSet<string>();
   const list = usePolled(load, () => [], POLL_MS);
-  const cancelling = new Action();
-  const DISMISSED = 'corpgrid.dismissed-pulls';
-  const storage = tolerantStorage(() => localStorage);
-  const dismissed = new SvelteSet(storage.getItem(DISMISSED)?.split(' '));
-
-  function dismiss({ id }: PullReport): void {
-    dismissed.add(id);
-    storage.setItem(DISMISSED, [...dismissed].filter((one) => one === id || list.value?.some((pull) => pull.id === one)).join(' '));
-  }
+  const action = new Action();
 
   async function load(): Promise<PullReport[]> {
     const pulls = await http.pulls();
@@ -44,7 +35,7 @@
     const all = [...(list.value ?? []), ...started.filter(({ id }) => !watched.has(id))];
     const latest = [...new Map(all.map((pull) => [pull.name, pull])).values()];
     const isWanted = (pull: PullReport): boolean => isPulling(pull) || watched.has(pull.id) || (pull.state === 'failed' && !pull.cancelled);
-    return latest.filter((pull) => isWanted(pull) && !dismissed.has(pull.id));
+    return latest.filter((pull) => isWanted(pull) && !pull.dismissed);
   });
 
   function stateOf(pull: PullReport): StateLabel {
@@ -56,13 +47,14 @@
     if (resumesAt !== undefined) return { kind: 'retrying', text: `rate limited until ${clock(resumesAt, now.current, 'seconds')}` };
     return { kind: 'running', text: size === null ? 'looking up the files' : `downloading ${bytes(received)} of ${bytes(size)} (${percent(received, size)})` };
   }
-  const cancel = ({ id }: PullReport): Promise<boolean> => cancelling.run(() => http.cancelPull(id));
+  const cancel = ({ id }: PullReport): Promise<boolean> => action.run(() => http.cancelPull(id));
+  const dismiss = ({ id }: PullReport): Promise<boolean> => action.run(() => http.dismissPull(id).then(() => list.refresh()));
 </script>
 
 {#if shown.length > 0}
   <Section title="Pulls">
     {#if list.problem}<Problem problem={list.problem} title="The pulls could not be read." again />{/if}
-    {#if cancelling.problem}<Problem problem={cancelling.problem} title="The pull could not be cancelled." />{/if}
+    {#if action.problem}<Problem problem={action.problem} title="The request failed." />{/if}
     <ul>
       {#each shown as pull (pull.id)}
         {const { kind, text } = $derived(stateOf(pull))}

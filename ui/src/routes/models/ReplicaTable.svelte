@@ -34,9 +34,9 @@
           <ol>
             {#each placementsOf(replica) as { device, detail } (device)}<li><DeviceLink {device} /> <span>{detail}</span></li>{/each}
           </ol>
-          {#if placed !== ''}<p class="quiet"><Sentence text={placed} /></p>{/if}
+          {#if placed !== ''}<p class="quiet"><Sentence text={placed} isVerbatim /></p>{/if}
         </td>
-        <td class="wraps" data-label="State"><Cell {kind} />{text}{#if replica.reason}<p class="quiet"><Sentence text={replica.reason} /></p>{/if}</td>
+        <td class="wraps" data-label="State"><Cell {kind} />{text}{#if replica.reason}<p class="quiet"><Sentence text={replica.reason} isVerbatim /></p>{/if}</td>
         <td class="n" data-label="Running">{replica.state === 'ready' ? count(replica.active) : DASH}{#if replica.state === 'ready' && replica.sequences !== undefined}<span>&nbsp;of {count(replica.sequences)}</span>{/if}</td>
         <td class="n" data-label="Tokens/s">{#if replica.speed.tokensPerSecond === null && replica.expectedTokensPerSecond !== undefined}<span title="Estimated by the planner">about {speedText(replica.expectedTokensPerSecond)}</span>{:else}{speedText(replica.speed.tokensPerSecond)}{/if}</td>
         <td class="n" data-label="First token">{duration(replica.speed.firstTokenMs)}</td>

@@ -13,12 +13,12 @@
   <div>
     <pre>{server.command}</pre>
     {#each server.jobs ?? [] as { id, state, reason } (id)}
-      <p><a href={jobHref(id)}>Job {id.slice(0, 8)}</a> is {state}. {#if reason}<Sentence text={reason} />{/if}</p>
+      <p><a href={jobHref(id)}>Job {id.slice(0, 8)}</a> is {state}. {#if reason}<Sentence text={reason} isVerbatim />{/if}</p>
     {/each}
     {#if server.failure}
       {const { job, reason, log } = $derived(server.failure)}
       <Notice tone="bad" role="status">
-        <p><Sentence text={reason} /> {#if job}<a href={jobHref(job)}>Job {job.slice(0, 8)}</a> has its log.{/if}</p>
+        <p><Sentence text={reason} isVerbatim /> {#if job}<a href={jobHref(job)}>Job {job.slice(0, 8)}</a> has its log.{/if}</p>
       </Notice>
       {#if log}<pre>{log}</pre>{/if}
     {/if}

@@ -6,7 +6,7 @@
   import type { ModelReport } from '#contract/inference/models.ts';
 
   import { useMay, useSession } from '../../app/context.ts';
-  import { keepDraft } from '../../app/keep-draft.ts';
+  import { keepDraft } from '../../app/keep-draft.svelte.ts';
   import CheckField from '../../parts/CheckField.svelte';
   import Form from '../../parts/Form.svelte';
   import Notice from '../../parts/Notice.svelte';
@@ -23,10 +23,11 @@
   let saved = $state.raw(untrack(() => valuesOf(model)));
   let values = $state(untrack(() => valuesOf(model)));
   let hasSaved = $state(false);
-  keepDraft(`settings ${untrack(() => model.name)}`, () => ({ saved, values }), (kept) => ({ saved, values } = kept));
 
   const change = $derived(changeOf(saved, values));
   const isEdited = $derived(Object.keys(change).length > 0);
+  // An edited list needs the one that it started from.
+  keepDraft('settings', () => ({ settings: isEdited ? ([saved, values] as const) : null }), ({ settings }) => settings && ([saved, values] = settings));
   const reported = $derived(JSON.stringify(valuesOf(model)));
   $effect(() => onfitquery(fitQueryOf(change)));
   // An untouched form follows changes that are made elsewhere.

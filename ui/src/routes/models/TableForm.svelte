@@ -9,7 +9,7 @@
   import type { TableFlags } from '#sdk/client/batches/plan-table.ts';
 
   import { useSession } from '../../app/context.ts';
-  import { keepDraft } from '../../app/keep-draft.ts';
+  import { keepDraft } from '../../app/keep-draft.svelte.ts';
   import { GridProblem } from '../../live/problem.ts';
   import Button from '../../parts/Button.svelte';
   import CheckField from '../../parts/CheckField.svelte';

@@ -7,7 +7,7 @@
   import { SINGLE_UPLOAD_LIMIT } from '#contract/primitives.ts';
 
   import { useRouter, useSession } from '../../app/context.ts';
-  import { keepDraft } from '../../app/keep-draft.ts';
+  import { keepDraft } from '../../app/keep-draft.svelte.ts';
   import { modelHref } from '../../app/links.ts';
   import { GridProblem } from '../../live/problem.ts';
   import Command from '../../parts/Command.svelte';

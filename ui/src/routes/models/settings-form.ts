@@ -1,6 +1,7 @@
 import { minReplicasOf, type ModelSettings } from '#contract/inference/model-settings.ts';
 import { type ConfigureModel, ContextSize, type ModelReport } from '#contract/inference/models.ts';
 
+import { edited } from '../../parts/form/edited.ts';
 import { namesOf } from '../../parts/name-list.ts';
 import { SAMPLING_KEYS, type SamplingKey } from './sampling-fields.ts';
 
@@ -43,23 +44,19 @@ export function valuesOf({ contextSize, settings }: Pick<ModelReport, 'contextSi
 
 /** Only the edited fields, so that saving does not undo what another administrator changed since the form was filled. */
 export function changeOf(before: SettingsValues, after: SettingsValues): ConfigureModel {
-  const sampling = SAMPLING_KEYS.filter((key) => before.sampling[key] !== after.sampling[key]).map(
-    (key) => [key, after.sampling[key]] as const,
-  );
+  const sampling = edited(before.sampling, after.sampling);
+  return { ...edited(requestOf(before), requestOf(after)), ...(Object.keys(sampling).length > 0 && { sampling }) };
+}
+
+function requestOf({ sampling: _sampling, ...values }: SettingsValues) {
   return {
-    ...(before.contextSize !== after.contextSize && { contextSize: after.contextSize ?? 'auto' }),
-    ...(before.sequences !== after.sequences && { sequences: after.sequences }),
-    ...(before.kvCache !== after.kvCache && { kvCache: after.kvCache }),
-    ...(sampling.length > 0 && { sampling: Object.fromEntries(sampling) }),
-    ...(before.system !== after.system && { system: after.system }),
-    ...(before.aliases !== after.aliases && { aliases: namesOf(after.aliases) }),
-    ...(before.minReplicas !== after.minReplicas && { minReplicas: after.minReplicas ?? 0 }),
-    ...(before.fallback !== after.fallback && { fallback: after.fallback.trim() || null }),
-    ...(before.truncate !== after.truncate && { truncate: after.truncate }),
-    ...(before.drafts !== after.drafts && { drafts: after.drafts }),
-    ...(before.trustedOnly !== after.trustedOnly && { trustedOnly: after.trustedOnly }),
-    ...(before.sites !== after.sites && { sites: after.sites.split(',').flatMap((site) => site.trim() || []) }),
-    ...(before.pools !== after.pools && { pools: namesOf(after.pools) }),
+    ...values,
+    contextSize: values.contextSize ?? ('auto' as const),
+    aliases: namesOf(values.aliases),
+    minReplicas: values.minReplicas ?? 0,
+    fallback: values.fallback.trim() || null,
+    sites: values.sites.split(',').flatMap((site) => site.trim() || []),
+    pools: namesOf(values.pools),
   };
 }
 

@@ -3,6 +3,7 @@
 
   import { useMay, useRouter, useSession } from '../../app/context.ts';
   import { jobHref } from '../../app/links.ts';
+  import { randomId } from '../../live/random-id.ts';
   import { Action } from '../../parts/action.svelte.ts';
   import Button from '../../parts/Button.svelte';
   import Cell from '../../parts/Cell.svelte';
@@ -22,13 +23,14 @@
   const may = useMay();
   const router = useRouter();
   const session = useSession();
+  const formId = randomId();
   const action = new Action();
 
   async function runExample(): Promise<void> {
     const [{ Submission }, { emptyForm, requestOf }] = await Promise.all([import('../jobs/new/submission.ts'), import('../jobs/new/job-form.ts')]);
     const form = { ...emptyForm(), name: 'example', script: 'echo "{index} squared is $(({index} * {index}))"', source: 'array', array: '1-8' } as const;
     const submission = new Submission(() => {});
-    const [id = ''] = await submission.pack(requestOf(form, false), [], session.key, false).then(() => submission.submit(session.key)).finally(() => submission.close());
+    const [id = ''] = await submission.pack(formId, requestOf(form, false), [], session.key, false).then(() => submission.submit(session.key)).finally(() => submission.close());
     router.go(jobHref(id));
   }
 </script>

@@ -12,7 +12,7 @@
     {#each lines as { subject, text } (subject)}
       <div>
         <dt class="secondary">{subject}</dt>
-        <dd><Sentence {text} isFragment /></dd>
+        <dd><Sentence {text} isFragment isVerbatim /></dd>
       </div>
     {/each}
   </dl>

@@ -7,7 +7,7 @@
   import { streamTranscription } from '#sdk/client/transcription-stream.ts';
 
   import { useMay, useSession } from '../../app/context.ts';
-  import { keepDraft } from '../../app/keep-draft.ts';
+  import { keepDraft } from '../../app/keep-draft.svelte.ts';
   import { usePolled } from '../../app/polled.svelte.ts';
   import { param } from '../../app/query-params.ts';
   import { useQuery } from '../../app/query.svelte.ts';

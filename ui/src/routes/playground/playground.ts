@@ -158,7 +158,13 @@ function createDeletions(
       if (id === undefined || id === view.get().conversation.id) open('');
       const removed = store.list().filter((one) => one.id === (id ?? one.id));
       for (const one of removed) store.remove(one.id);
-      remember({ what: removed.length > 1 ? 'conversations' : 'conversation', restore: () => removed.every((one) => store.save(one)) });
+      // Another tab may have stored the conversation again meanwhile, with more exchanges.
+      const restoreOne = (one: Conversation): boolean => {
+        const present = store.list().find((other) => other.id === one.id);
+        const lacks = one.exchanges.filter(({ prompt }) => !present?.exchanges.some((other) => other.prompt === prompt));
+        return store.save(present ? { ...present, exchanges: [...lacks, ...present.exchanges] } : one);
+      };
+      remember({ what: removed.length > 1 ? 'conversations' : 'conversation', restore: () => removed.every(restoreOne) });
       sync();
     },
     restore() {

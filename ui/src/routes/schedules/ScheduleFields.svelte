@@ -8,8 +8,8 @@
   import TextField from '../../parts/TextField.svelte';
   import type { ScheduleRequest } from '../../worker/submit.worker.ts';
 
-  /** `key` is empty for that of the session. With `isEdit`, only the settings that an existing schedule can change are shown. */
-  let { form = $bindable(), key = $bindable(''), isEdit = false }: { form: ScheduleRequest; key?: string; isEdit?: boolean } = $props();
+  /** `key` is empty for that of the session, and absent if the schedule keeps its own. With `isEdit`, only the settings that an existing schedule can change are shown. */
+  let { form = $bindable(), key = $bindable(), isEdit = false }: { form: ScheduleRequest; key?: string; isEdit?: boolean } = $props();
   const { identity } = useSession();
   /** The option that leaves the choice to the coordinator. An existing schedule has made it. */
   const automatic = (text: string) => (isEdit ? [] : [{ value: null, text }]);
@@ -24,4 +24,4 @@
 <SelectField label="After missed times" options={[...automatic('Run for each if the job has {date}, otherwise once'), { value: 'once', text: 'Run once' }, { value: 'skip', text: 'Wait for the next time' }, { value: 'all', text: 'Run for each of them' }] as const} bind:value={() => form.missed ?? null, (missed) => (form.missed = missed ?? undefined)} />
 <SelectField label="If the last run is still going" name="overlap" options={[...automatic('Wait if each missed time runs, otherwise skip'), { value: 'skip', text: 'Skip this run' }, { value: 'wait', text: 'Wait for it' }, { value: 'allow', text: 'Run beside it' }] as const} bind:value={() => form.overlap ?? null, (overlap) => (form.overlap = overlap ?? undefined)} />
 <NumberField label="Runs to keep" name="keep" placeholder="all" hint="Older runs are deleted from the grid, except the last successful one." min={1} max={MAX_KEPT_RUNS} bind:value={() => form.keep ?? null, (keep) => (form.keep = keep ?? undefined)} />
-{#if !isEdit && identity.get()?.expiresAt}<TextField label="API key for the runs" hint="A schedule stops when its key ends. Without a key here, it uses the one behind your sign-in." bind:value={key} />{/if}
+{#if key !== undefined && identity.get()?.expiresAt}<TextField label="API key for the runs" hint="A schedule stops when its key ends. Without a key here, it uses the one behind your sign-in." bind:value={key} />{/if}

@@ -1,5 +1,5 @@
 <script lang="ts">
-  import { dueText, type ScheduleChange, type ScheduleSummary } from '#contract/schedules/schedules.ts';
+  import { dueText, type ScheduleSummary } from '#contract/schedules/schedules.ts';
 
   import { useMay, useSession } from '../../app/context.ts';
   import { runHref } from '../../app/links.ts';
@@ -9,7 +9,6 @@
   import { Action } from '../../parts/action.svelte.ts';
   import Button from '../../parts/Button.svelte';
   import Confirm from '../../parts/Confirm.svelte';
-  import { edited } from '../../parts/form/edited.ts';
   import { DASH } from '../../parts/format.ts';
   import Notice from '../../parts/Notice.svelte';
   import Problem from '../../parts/Problem.svelte';
@@ -18,7 +17,7 @@
   import Column from '../../parts/table/Column.svelte';
   import DataTable from '../../parts/table/DataTable.svelte';
   import type { ScheduleRequest } from '../../worker/submit.worker.ts';
-  import { settingsOf } from './schedule-settings.ts';
+  import { changeOf, settingsOf } from './schedule-settings.ts';
   import ScheduleFields from './ScheduleFields.svelte';
 
   const { schedule: name }: { schedule: string } = $props();
@@ -32,14 +31,14 @@
 
   let editor: Confirm;
   let form = $state<ScheduleRequest>();
-  let before: ScheduleChange;
-  const changeOf = ({ cron, timeZone, missed, overlap, keep }: ScheduleRequest): ScheduleChange => ({ cron, timeZone, missed, overlap, keep: keep ?? null });
+  let before: ScheduleSummary;
   function edit(schedule: ScheduleSummary): void {
     form = settingsOf(schedule);
-    before = changeOf(form);
+    before = schedule;
     editor.open();
   }
-  const save = (after: ScheduleRequest) => http.changeSchedule(name, edited(before, changeOf(after)), tenant).then(() => polled.refresh());
+  const save = (after: ScheduleRequest) => http.changeSchedule(name, changeOf(before, after), tenant).then(() => polled.refresh());
+  const replaceHref = (query: Record<string, string>): string => `/jobs/new?schedule&${new URLSearchParams({ replace: name, tenant: polled.value?.tenant ?? '', ...query })}`;
 </script>
 
 <div class="page">
@@ -95,5 +94,10 @@
 
 <Confirm bind:this={editor} title="Edit {name}" confirm="Save the schedule" look="solid" onconfirm={() => form && save(form)}>
   {#if form}<ScheduleFields bind:form isEdit />{/if}
-  <p class="quiet">To change its command or files, <a href="/jobs/new?schedule&{new URLSearchParams({ replace: name, tenant: polled.value?.tenant ?? '', ...(polled.value?.steps.length !== 1 && { from: 'file' }) })}">replace the schedule</a>.</p>
+  {#if polled.value && polled.value.steps.length > 1}
+    <p class="quiet">Change a step’s command or files: {#each polled.value.steps as step, n (n)}{n > 0 ? ', ' : ''}<a href={replaceHref({ step: String(n) })}>{step.name}</a>{/each}.</p>
+    <p class="quiet">To add or remove steps, <a href={replaceHref({ from: 'file' })}>replace the schedule</a> from a job file.</p>
+  {:else}
+    <p class="quiet">To change its command or files, <a href={replaceHref({})}>replace the schedule</a>.</p>
+  {/if}
 </Confirm>

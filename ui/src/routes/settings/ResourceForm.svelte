@@ -15,7 +15,7 @@
   let count = $state(untrack(() => resource?.count ?? null));
 
   async function save(): Promise<void> {
-    if (count !== resource?.count) await http.setResource(name.trim(), count ?? 0);
+    if (count !== resource?.count) await http.setResource(name.trim(), count ?? 0, resource === undefined);
     onsaved();
     onclose();
   }

@@ -20,10 +20,10 @@
 </script>
 
 <div class="toolbar">
-  <p class="quiet">Counted resources, such as floating licences, limit the shards of all jobs that name them with <code>--uses</code>.</p>
+  <p class="quiet">Counted resources, such as floating licences, limit the shards of all jobs that name them under “Counted resources”.</p>
   {#if may('PUT /api/resources/:name')}
     <div class="end">
-      <CreateButton label="Set a resource">
+      <CreateButton label="Create a resource">
         {#snippet children(close)}<ResourceForm onsaved={polled.refresh} onclose={close} />{/snippet}
       </CreateButton>
     </div>

@@ -1,7 +1,6 @@
 <script lang="ts">
   import { untrack } from 'svelte';
 
-  import { personName } from '#contract/api/person.ts';
   import type { SecretSummary } from '#contract/api/secrets.ts';
   import { isBucketSecret, StoredSecretName } from '#contract/data/bucket-secret.ts';
 
@@ -26,20 +25,15 @@
   const isBucket = $derived(isBucketSecret(name.trim()));
   const BUCKET_LINES = 'AWS_ENDPOINT_URL=https://s3.example.com\nAWS_REGION=eu-west-1\nAWS_ACCESS_KEY_ID=…\nAWS_SECRET_ACCESS_KEY=…';
 
-  /** The route creates and replaces alike, and a replaced value is lost. */
-  async function checkNewName(given: string): Promise<void> {
+  function checkNewName(given: string): void {
     const [issue] = StoredSecretName.safeParse(given).error?.issues ?? [];
     if (issue) throw new GridProblem({ code: 'BAD_REQUEST', path: 'name', message: `This is not a valid name: ${issue.message}` });
-    const owner = personName(identity.get()?.name ?? '');
-    if ((await http.secrets(tenant)).some((known) => known.name === given && (known.owner === owner || (shared && known.shared)))) {
-      throw new GridProblem({ code: 'CONFLICT', path: 'name', message: `The secret ${given} exists already.`, fix: 'Choose another name, or use Replace in its row.' });
-    }
   }
 
   async function save(): Promise<void> {
-    if (secret === null) await checkNewName(name.trim());
+    if (secret === null) checkNewName(name.trim());
     // A pasted token often ends with a line break.
-    await http.setSecret(name.trim(), value.replace(/^([^\n]*)\n$/, '$1'), tenant, { owner: secret?.owner, ...(shared !== secret?.shared && { shared }) });
+    await http.setSecret(name.trim(), value.replace(/^([^\n]*)\n$/, '$1'), tenant, { owner: secret?.owner, create: secret === null, ...(shared !== secret?.shared && { shared }) });
     onsaved();
     onclose();
   }
@@ -52,6 +46,6 @@
       <SelectField label="Tenant" name="tenant" options={tenants.value.map((each) => ({ value: each.name, text: each.name }))} bind:value={tenant} />
     {/if}
   {/if}
-  <TextField label="Value" name="value" rows={isBucket ? 4 : 3} placeholder={isBucket ? BUCKET_LINES : ''} hint="It is stored encrypted, and cannot be shown again.{isBucket ? ' Only the coordinator uses it.' : ''}" required bind:value />
+  <TextField label="Value" name="value" data-secret rows={isBucket ? 4 : 3} placeholder={isBucket ? BUCKET_LINES : ''} hint="It is stored encrypted, and cannot be shown again.{isBucket ? ' Only the coordinator uses it.' : ''}" required bind:value />
   <CheckField label="Shared" name="shared" hint="The jobs of everyone in the tenant may use it, and so can reveal its value." bind:checked={shared} />
 </Form>

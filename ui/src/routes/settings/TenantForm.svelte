@@ -20,22 +20,18 @@
   let notify = $state('');
   let onlyFailures = $state(true);
 
-  /** The route creates and changes tenants alike, so a name in use would overwrite that tenant's quotas. */
-  async function checkNewName(name: string): Promise<void> {
+  function checkNewName(name: string): void {
     // A name such as `..` would address another route.
     if (!TenantName.safeParse(name).success) {
       throw new GridProblem({ code: 'BAD_REQUEST', path: 'name', message: 'This is not a valid name.', fix: 'Use lower-case letters, digits and hyphens, and begin with a letter or digit.' });
-    }
-    if ((await http.tenants()).some((known) => known.name === name)) {
-      throw new GridProblem({ code: 'CONFLICT', path: 'name', message: `The tenant ${name} exists already.`, fix: 'Choose another name, or edit that tenant.' });
     }
   }
 
   async function save(): Promise<void> {
     const change = fields.change();
-    if (tenant === null) await checkNewName(name.trim());
+    if (tenant === null) checkNewName(name.trim());
     const targets = notify.match(/\S+/g)?.flatMap((to) => (to === 'none' ? [] : { to, on: onlyFailures ? ('failure' as const) : ('end' as const) }));
-    await http.setTenant(name.trim(), { ...change, notify: targets });
+    await http.setTenant(name.trim(), { ...change, notify: targets, ...(tenant === null && { create: true }) });
     onsaved();
     onclose();
   }

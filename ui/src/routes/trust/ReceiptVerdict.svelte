@@ -25,12 +25,12 @@
 {#if check.unread.length > 0}
   <Notice tone={total === 0 ? 'bad' : 'warn'} role={total === 0 ? 'alert' : 'status'}>
     <p><b>{total === 0 ? 'No receipt was found.' : 'Some files were not checked.'}</b></p>
-    {#each check.unread.slice(0, 10) as { name, cause }, index (index)}<p>{name}: <Sentence text={cause} /></p>{/each}
+    {#each check.unread.slice(0, 10) as { name, cause }, index (index)}<p>{name}: <Sentence text={cause} isVerbatim /></p>{/each}
     {#if check.unread.length > 10}<p>And {count(check.unread.length - 10)} more.</p>{/if}
   </Notice>
 {/if}
 {#if check.warnings.length > 0}
-  <Notice tone="warn">{#each check.warnings as warning (warning)}<p><Sentence text={warning} /></p>{/each}</Notice>
+  <Notice tone="warn">{#each check.warnings as warning (warning)}<p><Sentence text={warning} isVerbatim /></p>{/each}</Notice>
 {/if}
 {#if check.checks.length > 0}
   <ul aria-label="Checks">

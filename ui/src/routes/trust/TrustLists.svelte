@@ -69,7 +69,7 @@
     </table>
     {#if found.length > limit}<p><Button onclick={() => (limit = MAX_TRUST_ROWS)}>Show all {count(found.length)}</Button></p>{/if}
   {:else}
-    <p class="none" role="status">{#if table.rows.length > 0}Nothing {noMatchText(query.current.find, null)}.{:else}<Sentence text={table.empty} />{/if}</p>
+    <p class="none" role="status">{#if table.rows.length > 0}Nothing {noMatchText(query.current.find, null)}.{:else}<Sentence text={table.empty} isVerbatim />{/if}</p>
   {/if}
   <p class="quiet small">Each list has at most {count(MAX_TRUST_ROWS)} entries. Shards are those of the {count(TRUST_JOBS)} newest jobs.</p>
 </div>

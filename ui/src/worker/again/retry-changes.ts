@@ -1,3 +1,4 @@
+import { hasAutoMemory } from '#contract/agent/auto-memory.ts';
 import type { RetryChanges } from '#contract/api/retry.ts';
 import type { JobSpec } from '#contract/jobs/job-spec.ts';
 import { GridError } from '#runtime/errors.ts';
@@ -24,6 +25,11 @@ export function retryChanges({ spec: before, changed }: Earlier, spec: JobSpec):
       { fix },
     );
   }
+  if (changed.includes('memory') && hasAutoMemory(spec))
+    throw new GridError('BAD_SPEC', 'a job that keeps results cannot change to automatic memory', {
+      path: '--memory',
+      fix: 'enter a size',
+    });
   const { memoryMiB, timeoutSeconds } = spec.limits;
   return {
     bundles: spec.bundles ?? [],

@@ -122,6 +122,16 @@ describe('the playground', () => {
     expect([playground.view.get().conversation.exchanges, store.list()]).toEqual([[], []]);
   });
 
+  it('keeps a reply that another tab has stored before a deletion is undone', async () => {
+    const { playground, start, send, store } = setUp();
+    await send('One', END);
+    const other = start();
+    await send('Two', () => other.remove('c1'), END);
+    other.restore();
+    playground.sync();
+    expect(store.list()).toMatchObject([{ exchanges: [{ prompt: 'One' }, { prompt: 'Two' }] }]);
+  });
+
   it('undoes deletions, the latest first', async () => {
     const { playground, send, store } = setUp();
     await send('One', END);

@@ -6,7 +6,7 @@
   import { isConnected } from '#contract/api/device-status.ts';
 
   import { useSession } from '../../../app/context.ts';
-  import { keepDraft } from '../../../app/keep-draft.ts';
+  import { keepDraft } from '../../../app/keep-draft.svelte.ts';
   import { deviceHref } from '../../../app/links.ts';
   import { clusterMapOf } from '../../../live/cluster-map.ts';
   import { reactive } from '../../../live/reactive.svelte.ts';

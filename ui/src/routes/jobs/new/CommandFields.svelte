@@ -138,7 +138,7 @@
 <Fold title="Notices" hint="webhooks, mail" open={hasAny('notify')}>
   <div class="row">
     <TextField {...fieldOf('--notify')} rows={1} placeholder="e.g. mailto:ana@example.com" hint="One webhook URL or mailto: address per line. job:ID stands for the targets of that job." bind:value={form.notify} />
-    <SelectField label="Report" options={[{ value: 'end', text: 'Its end' }, { value: 'failure', text: 'Only a failure' }]} bind:value={form.notifyOn} />
+    <SelectField label="Report" options={[{ value: 'end', text: form.notify.startsWith('job:') ? 'As before' : 'Its end' }, { value: 'failure', text: 'Only a failure' }]} bind:value={form.notifyOn} />
   </div>
 </Fold>
 

@@ -17,6 +17,8 @@
   const action = new Action();
   let isOver = $state(false);
   let replaced = $state.raw<readonly Item[]>([]);
+  /** A file has changed on disk, so its earlier version cannot be kept. */
+  let asksAgain = false;
   let group: HTMLElement;
   let filePicker: HTMLInputElement;
   let folderPicker: HTMLInputElement;
@@ -28,7 +30,8 @@
 
   function add(added: readonly DroppedFile[]): void {
     const next = withAdded(files, added);
-    replaced = [...replaced, ...next.replaced];
+    if (!asksAgain) replaced = [...replaced, ...next.replaced];
+    asksAgain = false;
     onchange(next.all);
   }
 
@@ -39,6 +42,7 @@
       const current = await currentFiles(before);
       if (files === before && current !== before) onchange(current);
     });
+    asksAgain = !isCurrent;
     await tick();
     if (!isCurrent) group.scrollIntoView({ block: 'nearest' });
     return isCurrent;

@@ -6,20 +6,20 @@
   import type { JobFiles } from '#contract/api/retry.ts';
   import { shellWord } from '#contract/jobs/command-text.ts';
   import type { JobSpec } from '#contract/jobs/job-spec.ts';
-  import type { ScheduleSummary } from '#contract/schedules/schedules.ts';
+  import type { ScheduleDetail } from '#contract/schedules/schedules.ts';
   import { listed } from '#sdk/client/pack/amounts.ts';
   import { REASONS } from '#sdk/client/pack/left-out.ts';
 
   import { useRouter, useSession } from '../../../app/context.ts';
-  import { keepDraft } from '../../../app/keep-draft.ts';
+  import { keepDraft } from '../../../app/keep-draft.svelte.ts';
   import { jobHref } from '../../../app/links.ts';
   import { param } from '../../../app/query-params.ts';
   import { useQuery } from '../../../app/query.svelte.ts';
   import { GridProblem } from '../../../live/problem.ts';
+  import { randomId } from '../../../live/random-id.ts';
   import Button from '../../../parts/Button.svelte';
   import CheckField from '../../../parts/CheckField.svelte';
   import Command from '../../../parts/Command.svelte';
-  import { edited } from '../../../parts/form/edited.ts';
   import Form from '../../../parts/Form.svelte';
   import { count, counted } from '../../../parts/format.ts';
   import Notice from '../../../parts/Notice.svelte';
@@ -31,8 +31,8 @@
   import { isCancellation } from '../../../worker/upload-task.ts';
   import type { Selection } from '../../../worker/again/derive-shards.ts';
   import type { Comparison } from '../../../worker/again/pack-again.ts';
-  import type { PackSummary, ScheduleRequest } from '../../../worker/submit.worker.ts';
-  import { settingsOf } from '../../schedules/schedule-settings.ts';
+  import type { PackSummary, ScheduleOrder, ScheduleRequest } from '../../../worker/submit.worker.ts';
+  import { changeOf, settingsOf } from '../../schedules/schedule-settings.ts';
   import ScheduleFields from '../../schedules/ScheduleFields.svelte';
   import CommandFields from './CommandFields.svelte';
   import ComparedFiles from './ComparedFiles.svelte';
@@ -47,7 +47,7 @@
   /** Submits a command or a job file, with files from this machine. With `earlier` it starts as that job, and with `replaced` as that schedule. */
   interface Props {
     earlier: { readonly id: string; readonly spec: JobSpec; readonly description: Partial<Pick<JobDescription, 'notify' | 'files'>> & { shards: { count: number | null } }; readonly keptResults?: number; readonly bundles: JobFiles['bundles'] } | null;
-    replaced?: ScheduleSummary;
+    replaced?: ScheduleDetail;
     /** Must replace the form with a new one. */
     onclear: () => void;
   }
@@ -79,11 +79,15 @@
   let jobFile = $state('');
   let schedule = $state<ScheduleRequest>(replaced ? settingsOf(replaced) : { name: '', cron: '0 2 * * *', timeZone: new Intl.DateTimeFormat().resolvedOptions().timeZone, replace: false });
   let scheduleKey = $state('');
+  /** The ids of the jobs derive from it. The draft has it once the grid may have got them. */
+  let sentId = $state('');
   const draft = keepDraft(
-    JSON.stringify(['job', earlier?.id, replaced?.tenant, replaced?.name, untrack(() => [query.current.schedule, query.current.less, query.current.failed])]),
-    () => ({ form, choices, files, jobFile, schedule, cancelsEarlier }),
-    (kept) => ({ form, choices, files, jobFile, schedule, cancelsEarlier } = kept),
+    JSON.stringify(['job', replaced ? [replaced.tenant, replaced.name, earlier?.spec.name] : earlier?.id, untrack(() => [query.current.less, query.current.failed])]),
+    () => ({ form, choices, files, jobFile, schedule, cancelsEarlier, sentId }),
+    (kept) => ({ form, choices, files, jobFile, schedule, cancelsEarlier, sentId } = kept),
+    true,
   );
+  const formId = untrack(() => sentId) || randomId();
   let step = $state<string | null>(null);
   let isSubmitting = $state(false);
   /** Why the last press of Submit has submitted nothing. */
@@ -138,7 +142,7 @@
     const filled = { ...form, script: form.script.trim() || 'true' };
     const wanted = 'jobFile' in request ? request : earlier === null ? requestOf(filled, files.length > 0) : requestAgain({ ...earlier, ...choices, ...(choices.isRetry && { selection: 'all' }), schedule: replaced }, filled);
     const read = isPreview && earlier === null && 'flags' in wanted ? sampleOf(files, wanted.flags.csv ?? wanted.flags.jsonl) : files;
-    summary = await started.pack(wanted, read, key, query.current.schedule);
+    summary = await started.pack(formId, wanted, read, key, query.current.schedule);
     moves = comparison?.moves ?? new Map();
     obstacle = null;
     isCurrent = true;
@@ -184,7 +188,8 @@
         return;
       }
       step = 'uploading';
-      const ids = await (query.current.schedule ? packed.submit(scheduleKey.trim() || key, await scheduleToSave()) : packed.submit(key));
+      sentId = formId;
+      const ids = await (query.current.schedule ? packed.submit(scheduleKey.trim() || key, scheduleToSave()) : packed.submit(key));
       if (earlier !== null && cancelsEarlier) await http.control(earlier.id, 'cancel').catch(ignoreEnded);
       draft.discard();
       router.go(query.current.schedule ? '/schedules' : ids.length === 1 ? jobHref(ids[0] ?? '') : '/jobs');
@@ -197,11 +202,10 @@
     }
   }
 
-  /** A setting that the user has not edited keeps its present value, which may have changed since the form opened. */
-  async function scheduleToSave(): Promise<ScheduleRequest> {
-    const entered = $state.snapshot(schedule);
-    if (replaced?.name !== entered.name) return entered;
-    return { ...settingsOf(await http.schedule(replaced.name, replaced.tenant)), ...edited(settingsOf(replaced), entered) };
+  function scheduleToSave(): ScheduleOrder {
+    if (replaced === undefined) return $state.snapshot(schedule);
+    const change = { ...changeOf(replaced, schedule), ...(isRepeated && { replaces: earlier?.id }) };
+    return { name: replaced.name, tenant: replaced.tenant, change };
   }
 
   function ignoreEnded(error: unknown): void {
@@ -226,7 +230,7 @@
   {#if !isEmpty}
     <section class="preview stack raised" aria-label="What will run" aria-busy={!isCurrent}>
       <h2 class="caption">What will run{#if !isCurrent && !isSubmitting}<span class="footnote">&nbsp;· {step ?? 'updating'}…</span>{/if}</h2>
-      {#if obstacle}<p role="status"><b><Sentence text={obstacle.message} /></b> {#if obstacle.fix}<Sentence text={obstacle.fix} />{/if}</p>{/if}
+      {#if obstacle}<p role="status"><b><Sentence text={obstacle.message} isVerbatim /></b> {#if obstacle.fix}<Sentence text={obstacle.fix} />{/if}</p>{/if}
       {#each summary?.previews ?? [] as job, n (n)}
         <PreviewBox preview={job} {skipped} hasCommand={'jobFile' in request || form.script.trim() !== ''} showsName={summary?.previews.length !== 1} />
       {/each}
@@ -239,8 +243,11 @@
 <div class="columns">
   <Tabs label="Kind of job" tabs={TABS} selected={query.current.from} onselect={(from) => query.set({ from })}>
     <Form submit={submitLabel} onsubmit={submit} {...isSubmitting ? { oncancel: stop } : {}}>
-      {#if draft.wasRestored && !isEmpty}<Notice tone="note"><div class="toolbar"><p>The form has your earlier input.</p><Button onclick={props.onclear}>Reset the form</Button></div></Notice>{/if}
-      {#if query.current.schedule}<ScheduleFields bind:form={schedule} bind:key={scheduleKey} />{/if}
+      {#if draft.wasRestored && !isEmpty}<Notice tone="note"><div class="toolbar"><p>The form has your earlier input.</p><Button onclick={() => (draft.discard(), props.onclear())}>Reset the form</Button></div></Notice>{/if}
+      {#if replaced && replaced.steps.length > 1}
+        <Notice tone={isRepeated ? 'note' : 'warn'}><p>{isRepeated ? `This changes only the step ${earlier?.spec.name}.` : `This replaces all ${replaced.steps.length} steps.`}</p></Notice>
+      {/if}
+      {#if query.current.schedule}<ScheduleFields bind:form={schedule} bind:key={scheduleKey} isEdit={replaced !== undefined} />{/if}
       {#if lowered}
         <Notice tone="note"><p>{lowered.note}</p></Notice>
         <CheckField label="Cancel the waiting job when this one is submitted" bind:checked={cancelsEarlier} />
@@ -265,7 +272,7 @@
       {#if notes.length > 0}
         <Notice tone="warn" role="alert">
           <p><b>Check this before you submit.</b></p>
-          {#each notes.slice(0, MAX_NOTES) as note}<p><Sentence text={note} isFragment /></p>{/each}
+          {#each notes.slice(0, MAX_NOTES) as note}<p><Sentence text={note} isFragment isVerbatim /></p>{/each}
           {#if notes.length > MAX_NOTES}<p>and {count(notes.length - MAX_NOTES)} more</p>{/if}
           {#if 'jobFile' in request}
             {#if secrets.length > 0}<p>To send {listed(secrets)} anyway, name each under <code>inputs</code> in the job file.</p>{/if}

@@ -12,9 +12,9 @@
   import { loaded } from '../../job/loaded.svelte.ts';
   import JobForm from './JobForm.svelte';
 
-  /** The form for a job: empty, or with `again=ID` filled in from that job. With `schedule` it creates one, or with `replace=NAME` replaces it. */
+  /** The form for a job: empty, or with `again=ID` filled in from that job. With `schedule` it creates one, or with `replace=NAME` changes its job number `step`. */
   const { http } = useSession();
-  const query = useQuery({ again: param.text(), schedule: param.flag(), replace: param.text(), tenant: param.text() });
+  const query = useQuery({ again: param.text(), schedule: param.flag(), replace: param.text(), tenant: param.text(), step: param.text() });
   const again = $derived(query.current.again);
 
   const earlier = loaded(
@@ -26,12 +26,12 @@
     },
   );
   const replaced = loaded(
-    () => query.current.replace || null,
+    () => (query.current.replace === '' ? null : [query.current.replace, query.current.tenant, query.current.step].join()),
     async () => {
       const schedule = await http.schedule(query.current.replace, query.current.tenant || undefined);
-      const step = schedule.steps.length === 1 ? await http.scheduledJob(schedule.name, schedule.tenant) : null;
+      const step = await http.scheduledJob(schedule.name, schedule.tenant, Number(query.current.step));
       const description = { shards: { count: null }, ...(schedule.notify.length > 0 && { notify: schedule.notify }) };
-      return { schedule, job: step?.spec.run === undefined ? null : { ...step, description } };
+      return { schedule, job: step.spec.run === undefined ? null : { ...step, description } };
     },
   );
   /** A new value opens an empty form. */
@@ -47,7 +47,7 @@
   </div>
   {#if query.current.replace !== ''}
     {#if replaced.value?.schedule.name === query.current.replace}
-      {#key clearings}<JobForm earlier={replaced.value.job} replaced={replaced.value.schedule} {onclear} />{/key}
+      {#key `${replaced.value.job?.id} ${clearings}`}<JobForm earlier={replaced.value.job} replaced={replaced.value.schedule} {onclear} />{/key}
     {:else}
       <ReadState polled={replaced} what="schedule" verb="is" />
     {/if}

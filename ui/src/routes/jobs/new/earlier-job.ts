@@ -30,6 +30,9 @@ const GROUPS: readonly (readonly (keyof JobForm)[])[] = [
 
 const SOURCE_FIELDS: readonly (keyof JobForm)[] = ['source', 'each', 'csv', 'jsonl', 'array'];
 
+/** The field has one variable per line, so a value with a line break stays as it is, unless the field sets it. */
+const isHidden = ([name, value]: [string, string]): boolean => name === CAPTURE_VARIABLE || value.includes('\n');
+
 const sizeFlag = (mib: number): string => (mib % 1024 === 0 ? `${mib / 1024}G` : `${mib}M`);
 
 function sourceOf({ shards, fileRoles: { each, csv, jsonl } = {} }: JobSpec): Partial<JobForm> {
@@ -68,7 +71,7 @@ export function formOf(spec: JobSpec): JobForm {
     prune: spec.buckets?.prune === true,
     cache: spec.cache === true,
     env: Object.entries(spec.env ?? {})
-      .flatMap(([name, value]) => (name === CAPTURE_VARIABLE ? [] : `${name}=${value}`))
+      .flatMap((variable) => (isHidden(variable) ? [] : variable.join('=')))
       .join('\n'),
     conda: list(environment?.conda),
     pip: list(environment?.pip),
@@ -131,7 +134,7 @@ export function withEarlier({ spec, changed }: Earlier, packed: Partial<JobSpec>
   const inBuckets = (now: JobSpec, field: keyof JobBuckets): object => ({
     buckets: (now.buckets ?? packed.buckets) && { ...now.buckets, [field]: packed.buckets?.[field] },
   });
-  const view = spec.env?.[CAPTURE_VARIABLE];
+  const hidden = Object.entries(spec.env ?? {}).filter(isHidden);
   const changes: Partial<Record<keyof JobForm, (now: JobSpec) => object>> = {
     script: () => ({ run: packed.run }),
     name: () => ({ name: packed.name }),
@@ -141,7 +144,7 @@ export function withEarlier({ spec, changed }: Earlier, packed: Partial<JobSpec>
     prune: (now) => inBuckets(now, 'prune'),
     cache: () => ({ cache: packed.cache }),
     output: () => ({ outputs: packed.outputs, changes: packed.changes }),
-    env: () => ({ env: view === undefined ? packed.env : { ...packed.env, [CAPTURE_VARIABLE]: view } }),
+    env: () => ({ env: hidden.length === 0 ? packed.env : { ...Object.fromEntries(hidden), ...packed.env } }),
     conda: (now) => ({
       environment: packed.environment,
       builtEnvironment: undefined,

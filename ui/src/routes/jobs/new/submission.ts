@@ -2,7 +2,7 @@ import { proxy } from 'comlink';
 
 import { bytes } from '../../../parts/format.ts';
 import type { DroppedFile } from '../../../platform/mounted-files.ts';
-import type { JobRequest, PackSummary, ScheduleRequest, Submitter } from '../../../worker/submit.worker.ts';
+import type { JobRequest, PackSummary, ScheduleOrder, Submitter } from '../../../worker/submit.worker.ts';
 import { UploadTask } from '../../../worker/upload-task.ts';
 import { fieldName } from './field-names.ts';
 
@@ -16,12 +16,12 @@ export class Submission extends UploadTask<Submitter> {
     this.#onStep = onStep;
   }
 
-  pack(request: JobRequest, files: readonly DroppedFile[], key: string, isScheduled: boolean): Promise<PackSummary> {
-    return this.call((remote) => remote.pack(request, files, key, proxy(this.#onStep), isScheduled), fieldName);
+  pack(formId: string, request: JobRequest, files: readonly DroppedFile[], key: string, isScheduled: boolean): Promise<PackSummary> {
+    return this.call((remote) => remote.pack(formId, request, files, key, proxy(this.#onStep), isScheduled), fieldName);
   }
 
   /** Resolves to the ids of the jobs. */
-  submit(key: string, schedule?: ScheduleRequest): Promise<string[]> {
+  submit(key: string, schedule?: ScheduleOrder): Promise<string[]> {
     const onBytes = (sent: number, total: number): void => this.#onStep(`uploading: ${bytes(sent)} of ${bytes(total)}`);
     return this.call((remote) => remote.submit(key, proxy(onBytes), schedule));
   }

@@ -1,0 +1,58 @@
+import { tick } from 'svelte';
+
+import { type Draft, keepDraft } from '../../app/keep-draft.svelte.ts';
+
+type Control = HTMLInputElement | HTMLSelectElement | HTMLTextAreaElement;
+type Value = string | boolean;
+
+const isCheckbox = (control: Control): control is HTMLInputElement => control.type === 'checkbox';
+const valueOf = (control: Control): Value => (isCheckbox(control) ? control.checked : control.value);
+const nameOf = (control: Control): string =>
+  (isCheckbox(control) && control.labels?.[0]?.textContent) || control.name || (control.labels?.[0]?.textContent ?? '');
+
+/**
+ * The draft of a dialog's form, taken from its controls, except those with `data-secret`. If someone else has changed an edited field
+ * meanwhile, the form shows that value and asks for the field again. Call it while the component initialises.
+ */
+export function keepFields(title: string, formOf: () => HTMLFormElement | undefined): Draft {
+  let edits = $state<Record<string, [before: Value, after: Value] | undefined>>({});
+  const draft = keepDraft(
+    title,
+    () => edits,
+    (kept) => (edits = kept),
+  );
+  const initial = new WeakMap<Control, Value>();
+
+  function record({ target }: Event): void {
+    const control = target as Control;
+    const before = initial.get(control);
+    if (before !== undefined) edits[nameOf(control)] = before === valueOf(control) ? undefined : [before, valueOf(control)];
+  }
+
+  function restore(control: Control): void {
+    if (initial.has(control)) return;
+    initial.set(control, valueOf(control));
+    const [before, after] = edits[nameOf(control)] ?? [];
+    if (after === undefined || after === valueOf(control)) return;
+    if (before === valueOf(control)) Object.assign(control, isCheckbox(control) ? { checked: after } : { value: after });
+    if (after === valueOf(control)) for (const type of ['input', 'change']) control.dispatchEvent(new Event(type, { bubbles: true }));
+    else {
+      edits[nameOf(control)] = undefined;
+      draft.lose(nameOf(control));
+    }
+  }
+
+  $effect(() => {
+    const form = formOf();
+    if (form === undefined) return undefined;
+    const restoreAll = (): void =>
+      form.querySelectorAll<Control>(':is(input, select, textarea):not([data-secret], [type=file], [type=radio])').forEach(restore);
+    // Some controls appear only after a request, or after another one has its value.
+    const observer = new MutationObserver(() => void tick().then(restoreAll));
+    observer.observe(form, { childList: true, subtree: true });
+    form.addEventListener('input', record);
+    void tick().then(restoreAll);
+    return () => observer.disconnect();
+  });
+  return draft;
+}
