@@ -195,6 +195,7 @@ export const JOB_ROUTES = {
     roles: SUBMITTERS,
     params: ByShard,
     response: json<{ id: string; index: number }>(),
+    takesIdempotencyKey: true,
     audit: ['jobs', 'restart/restarted a shard of the job {job}'],
   },
   'GET /api/jobs/:id/shards/:index/resources': {

@@ -29,6 +29,8 @@ export interface Reading {
   readonly onLoss: (loss: string) => void;
   /** Whether a text with this header may be read as a table, although no file name says that it is one. */
   readonly acceptsHeader: (names: readonly string[]) => boolean;
+  /** Whether these labels of a text's numbers may name columns. */
+  readonly acceptsLabels: (names: readonly string[]) => boolean;
 }
 
 const damaged = (reason: string): ResultRecord => new Map([[DAMAGE_FIELD, reason]]);
@@ -189,10 +191,10 @@ function printedTable(text: string): { table: string; fields: ReadonlyMap<string
 function looksLikeTable(first: readonly string[], others: readonly (readonly string[])[], isPlain: boolean): boolean {
   if (first.length === 1)
     return (
-      /^(?!(start|begin|ready|done|ok|hello)$)[a-z_][a-z\d_]*(?<!ing|ed)$/.test(first[0] ?? '') &&
+      /^(?!(start|begin|ready|done|ok|hello)$)([a-z_][a-z\d_]*(?<!ing|[^e]ed)|elapsed)$/.test(first[0] ?? '') &&
       others.every(([cell = '']) => isNumber(cell))
     );
-  if (first.some((cell) => /=|: |:[\d.]+$/.test(cell))) return false;
+  if (first.some((cell) => /=|: |:[\d.]+$/.test(cell.replace(/\([^()]*\)$/, '')))) return false;
   // A status line that has a number with a comma, before another such number.
   if (/\p{L} -?\d+,\d/u.test(first.join()) && others.every((row) => isQuantity(row.join()))) return false;
   if (isPlain && 2 * others.filter((row) => row.length > 1 || row.some(isQuantity)).length >= others.length) return true;
@@ -245,7 +247,7 @@ function csvRecords(whole: string, acceptsHeader: Reading['acceptsHeader'] | nul
 }
 
 /** `name` is the path of a declared output, and empty for a standard output. @throws UnreadResult */
-export function recordsOf(bytes: Uint8Array, name: string, { onLoss, acceptsHeader }: Reading): ResultRecord[] {
+export function recordsOf(bytes: Uint8Array, name: string, { onLoss, acceptsHeader, acceptsLabels }: Reading): ResultRecord[] {
   const what = name === '' ? 'the result' : name;
   if (bytes.includes(0)) throw new UnreadResult(`${what} is not UTF-8 text`);
   // Not `trim`: a tab at either end may belong to an empty cell.
@@ -262,7 +264,7 @@ export function recordsOf(bytes: Uint8Array, name: string, { onLoss, acceptsHead
   if (records !== null)
     return records.map((record) => (record.has(DAMAGE_FIELD) ? damaged(`${what}: ${record.get(DAMAGE_FIELD)}`) : record));
   if (isTable) throw new UnreadResult(`the rows of ${what} do not have the same columns`);
-  const read = textRecords(text, MAX_VALUE_LENGTH);
+  const read = textRecords(text, MAX_VALUE_LENGTH, acceptsLabels);
   if (read === null) throw new UnreadResult(`${what} is neither JSON nor CSV, and too long for one cell`);
   return read;
 }

@@ -60,6 +60,34 @@ export interface TableOptions {
   readonly limit?: number | undefined;
 }
 
+type Reads = Readonly<Record<'headers' | 'labels', boolean>>;
+
+/** Compares the names that the texts of several shards have, in whatever order they are read. */
+class Names {
+  readonly #all = new Set<string>();
+  #texts = 0;
+  #widest = 0;
+  #isShared = false;
+
+  add(names: readonly string[]): true {
+    this.#texts += 1;
+    this.#widest = Math.max(this.#widest, new Set(names).size);
+    this.#isShared ||= names.some((name) => this.#all.has(name));
+    for (const name of this.#all.size > MAX_FIELDS ? [] : names) this.#all.add(name);
+    return true;
+  }
+
+  /** Whether one text has the names of all others. */
+  get haveWidest(): boolean {
+    return this.#widest === this.#all.size;
+  }
+
+  /** Whether each of several texts has names of its own, as with `Fold 3: 0.9`. */
+  get areDistinct(): boolean {
+    return this.#texts > 1 && !this.#isShared;
+  }
+}
+
 /** The table of a job. Its columns depend on every shard, so the rows wait in a spool until `close`. */
 export class TableBuilder {
   rows = 0;
@@ -76,42 +104,38 @@ export class TableBuilder {
   readonly #fields = new Map<string, boolean>();
   #isAscii = true;
 
-  /** The widest header of a text that was read as a table. Null if the shards do not agree on one. */
-  #header: ReadonlySet<string> | null;
+  /** What names columns in printed text. */
+  readonly #reads: Reads;
+  readonly #headers = new Names();
+  readonly #labels = new Names();
 
-  private constructor(options: TableOptions, readsHeaders: boolean) {
+  private constructor(options: TableOptions, reads: Reads) {
     this.#options = options;
-    this.#header = readsHeaders ? new Set() : null;
+    this.#reads = reads;
   }
 
-  /** Reads all shards, and does so again if texts that looked like tables have different headers. @throws GridError TOO_LARGE */
+  /** Reads all shards, and does so again if their texts do not agree on the names of columns. @throws GridError TOO_LARGE */
   static async of(
     pages: () => AsyncIterable<readonly ShardReport[]> | Iterable<readonly ShardReport[]>,
     options: TableOptions,
-    readsHeaders = true,
+    reads: Reads = { headers: true, labels: true },
   ): Promise<TableBuilder> {
-    const table = new TableBuilder(options, readsHeaders);
-    const isMistaken = (): boolean => readsHeaders && table.#header === null;
+    const table = new TableBuilder(options, reads);
     try {
       for await (const reports of pages()) {
         await table.#add(reports);
-        if (!table.complete || isMistaken()) break;
+        if (!table.complete) break;
       }
     } catch (error) {
       table.close();
       throw error;
     }
-    if (!isMistaken()) return table;
+    // Other labels may appear once no header is read.
+    const disputed = table.#headers.haveWidest ? table.#labels.areDistinct && 'labels' : 'headers';
+    if (disputed === false) return table;
     table.close();
-    return TableBuilder.of(pages, options, false);
+    return TableBuilder.of(pages, options, { ...reads, [disputed]: false });
   }
-
-  /** Headers agree if one has all names of the other. */
-  readonly #acceptsHeader = (names: readonly string[]): boolean => {
-    const header = new Set(names);
-    if (this.#header?.isSupersetOf(header) === false) this.#header = header.isSupersetOf(this.#header) ? header : null;
-    return this.#header !== null;
-  };
 
   async #add(reports: readonly ShardReport[]): Promise<void> {
     const read = async (report: ShardReport): Promise<ShardResult> => {
@@ -125,7 +149,8 @@ export class TableBuilder {
           report,
           records: await readResult(report, this.#options.open, {
             onLoss: (loss) => losses.push(loss),
-            acceptsHeader: this.#acceptsHeader,
+            acceptsHeader: (names) => this.#reads.headers && this.#headers.add(names),
+            acceptsLabels: (names) => this.#reads.labels && this.#labels.add(names),
           }),
           losses,
         };

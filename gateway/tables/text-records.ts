@@ -9,6 +9,7 @@ export const VALUE_FIELD = 'result';
 const LABELLED = /^(?:(\p{L}[\p{L}\p{N}_.@/()-]*(?: [\p{L}\p{N}_.@/()-]+){0,3}) *:|(\p{L}[\p{L}\p{N}_.@/-]*) *=)\s*(\S+(?: %)?)$/u;
 /** The same, among other text, and with any value. */
 const MENTIONED = /(\p{L}[\p{L}\p{N}_.@/()-]{0,99}(?: [\p{L}\p{N}_.@/()-]{1,99}){0,3}) *[:=] *(?=(\S*(?: %| \d\S*)?))/gu;
+const MAX_LABELS = 500;
 const MAX_LINE_LENGTH = 2_000;
 
 const isValue = (text: string): boolean => isQuantity(text) || /^[-+]?(nan|inf(inity)?)$/i.test(text);
@@ -42,7 +43,9 @@ export function labelledFields(lines: readonly string[]): Map<string, string> {
     const updates = labelledNumbers(line) ?? (fields.size === 0 ? [] : mentionedValues(line).filter(([name]) => fields.has(name)));
     for (const [name, value] of updates) fields.set(name, value);
   }
-  return fields;
+  if (fields.size <= MAX_LABELS) return fields;
+  // So many labels count something, as in `Epoch 7: 0.5`.
+  return new Map([...fields].filter(([name]) => !/\d/.test(name)));
 }
 
 /** The record with further fields. One whose name is taken gets a number. */
@@ -56,10 +59,15 @@ export function withFields(record: ReadonlyMap<string, string>, fields: Readonly
  * Labelled numbers become fields. Each of the last lines that is a number gives a record with it. Otherwise the text itself is the result,
  * unless the fields have all of it, or it is longer than `maxLength`. Null if nothing is left.
  */
-export function textRecords(text: string, maxLength: number): Map<string, string>[] | null {
+export function textRecords(text: string, maxLength: number, acceptsLabels: (names: string[]) => boolean): Map<string, string>[] | null {
   const lines = text.split('\n').filter((line) => line.trim() !== '');
   const numbers = lines.slice(lines.findLastIndex((line) => !isValue(line.trim())) + 1);
-  const fields = labelledFields(lines);
+  let fields = labelledFields(lines);
+  const [only] = fields.size === 1 ? fields : [];
+  if (fields.size > 0 && !acceptsLabels([...fields.keys()])) {
+    fields = new Map();
+    if (only !== undefined && numbers.length === 0) return [fields.set('label', only[0]).set(VALUE_FIELD, only[1])];
+  }
   if (numbers.length > 0 && numbers.length * fields.size <= maxLength)
     return numbers.map((number) => withFields(fields, new Map([[VALUE_FIELD, number.trim()]])));
   const labelled = lines.map(labelledNumbers);

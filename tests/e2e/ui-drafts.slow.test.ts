@@ -1,3 +1,6 @@
+import { mkdir, writeFile } from 'node:fs/promises';
+import path from 'node:path';
+
 import type { Page } from 'playwright-core';
 import { beforeAll, expect, it } from 'vitest';
 
@@ -158,6 +161,54 @@ describeRealGridUi('drafts and repeated requests', (ui) => {
     await tab.goBack();
     await tab.getByRole('heading', { name: 'Sign in' }).waitFor();
     expect(await tab.evaluate(`fetch('/api/whoami', { cache: 'force-cache' }).then(({ status }) => status)`)).toBe(401);
+  });
+
+  it('keeps a tab’s dialog when its user signs in again in another, and ends both sessions at sign-out', async () => {
+    const link = async (): Promise<string> => (await ui.grid.client.post<{ path: string }>('/api/sign-in/links')).path;
+    const page = await ui.open(await link(), { key: undefined });
+    await page.getByRole('link', { name: 'Settings' }).click();
+    const first = await page.evaluate<string>(`localStorage.getItem('corpgrid.key')`);
+    await button(page, 'Create a key').click();
+    await field(page, 'Name').fill('shown');
+    await button(page, 'Create the key').click();
+    const secret = page
+      .getByRole('dialog')
+      .getByText(/cg_\w+/)
+      .first();
+    await secret.waitFor();
+    const tab = await page.context().newPage();
+    await Promise.all([page.waitForResponse('**/api/whoami'), tab.goto(ui.grid.url + (await link()))]);
+    await tab.getByRole('button', { name: /Signed in as/ }).click();
+    expect(await secret.isVisible()).toBe(true);
+    await button(tab, 'Sign out').click();
+    await expect
+      .poll(async () => (await fetch(`${ui.grid.url}/api/whoami`, { headers: { authorization: `Bearer ${first}` } })).status, {
+        timeout: 60_000,
+      })
+      .toBe(401);
+  });
+
+  it('fixes and retries a job that has a notice target, with a folder that was picked before a file', async () => {
+    await ui.grid.client.setTenant('default', { allowHosts: ['127.0.0.1:9'] });
+    const page = await ui.open('/jobs/new');
+    const folder = path.join(ui.grid.folder, 'photos');
+    await mkdir(folder);
+    await writeFile(path.join(folder, 'a.txt'), 'a');
+    await page.getByLabel('Folder to add').setInputFiles(folder);
+    const [chooser] = await Promise.all([page.waitForEvent('filechooser'), button(page, 'Add files').click()]);
+    // A real file dialog takes the focus.
+    await page.evaluate(`dispatchEvent(new Event('blur'))`);
+    await chooser.setFiles({ name: 's.sh', mimeType: 'text/plain', buffer: Buffer.from('[ $1 = 1 ]') });
+    await field(page, 'Run').selectOption('array');
+    await field(page, 'Indexes').fill('1-2');
+    await page.getByRole('textbox', { name: 'Command' }).fill('sh s.sh {index}');
+    await unfold(page, 'Notices');
+    await field(page, 'Notify').fill('http://127.0.0.1:9/hook');
+    await button(page, 'Submit job').click();
+    await button(page, 'Fix and retry').click();
+    await addFiles(page, { 's.sh': 'true' });
+    await button(page, 'Submit job').click();
+    await page.getByText(/1 result inherited/).waitFor();
   });
 
   it('hides a dismissed pull in every browser', async () => {

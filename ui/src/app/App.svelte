@@ -80,12 +80,19 @@
     hasOwnKey = keys.read() !== keys.shared();
     auth.follow();
   }
-  function onstorage({ key }: StorageEvent): void {
-    if (key === KEY_ITEM || key === null) follow();
+  function sessionKey(): string | null {
+    const state = auth.state.get();
+    return state.phase === 'signed-in' ? state.session.key : null;
+  }
+  /** A new key of the same person leaves this tab's session, whose uploads and replies would otherwise end. */
+  async function onstorage({ key }: StorageEvent): Promise<void> {
+    if (key !== KEY_ITEM && key !== null) return;
+    const [own, stored] = [sessionKey(), keys.read()];
+    if (own === null || stored === null || own === stored || (await signIn.isAnother(own, stored))) follow();
   }
   /** Each tab runs this when any of them signs out. */
   function leave(signOut: string): void {
-    for (const key of new Set([keys.read(), keys.shared()])) if (key !== null) void signIn.end(key);
+    for (const key of new Set([sessionKey(), keys.read(), keys.shared()])) if (key !== null) void signIn.end(key);
     keys.setOwn(null);
     keys.clear();
     follow();

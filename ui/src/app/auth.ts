@@ -58,8 +58,12 @@ export function createAuth<S extends AuthSession>(options: {
       if (session !== opened) return;
       const now = opened.socket.connection.get();
       if (now.phase === 'refused') {
-        if (keys.read() === key) keys.clear();
-        endSession(now.problem);
+        const wasStored = keys.read() === key;
+        if (wasStored) keys.clear();
+        // Another tab may have stored a newer key.
+        const newer = state.get().phase === 'signed-in' && !wasStored ? keys.read() : null;
+        if (newer === null) endSession(now.problem);
+        else startSession(newer, true);
       } else if (state.get().phase === 'verifying') {
         if (now.phase === 'connected' || now.phase === 'forbidden') {
           keys.save(key);

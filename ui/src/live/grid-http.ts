@@ -59,10 +59,10 @@ export function createGridHttp(options: { base: string; key: string; fetch: Fetc
   return {
     ...api,
     // These routes store the id with their effect, so it also holds across a restart of the coordinator.
-    retry: (job, again, ...rest) => withId('/api/retries', [job, rest], (id) => api.retry(job, again ?? id, ...rest)),
-    rollback: (at, to) => withId('/api/rollbacks', [at, to], (id) => api.rollback(at, { id, ...to })),
+    retry: (job, again, ...rest) => withId('retry', [job, rest], (id) => api.retry(job, again ?? id, ...rest)),
+    rollback: (at, to) => withId('rollback', [at, to], (id) => api.rollback(at, { id, ...to })),
     callEntity: (at, entity, body, signal) =>
-      withId('/api/calls', [at, entity, body], (id) =>
+      withId('call', [at, entity, body], (id) =>
         api.callEntity(at, entity, { ...body, calls: body.calls.map((call, n) => ({ key: `${id}/${n}`, ...call })) }, signal),
       ),
     async resultFile(job, fallbackName) {

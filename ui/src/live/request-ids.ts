@@ -7,7 +7,11 @@ const ITEM = 'corpgrid.unanswered';
 /** After a change of one of these, an earlier response may describe something that is gone, such as a revoked key. */
 const REVERSIBLE = /^\/api\/(keys|tokens|pools|tenants|secrets|resources|schedules|notices)\b/;
 
-const unanswered = (): Record<string, string> => JSON.parse(tabStorage.getItem(ITEM) ?? '{}') as Record<string, string>;
+/** A request that follows later than this is a new one. */
+const REPEATED_WITHIN_MS = 10 * 60_000;
+
+type Unanswered = Record<string, { readonly id: string; readonly at: number }>;
+const unanswered = (): Unanswered => JSON.parse(tabStorage.getItem(ITEM) ?? '{}') as Unanswered;
 
 function forget(isAnswered: (name: string) => boolean): void {
   tabStorage.setItem(ITEM, JSON.stringify(Object.fromEntries(Object.entries(unanswered()).filter(([name]) => !isAnswered(name)))));
@@ -24,8 +28,10 @@ function checksumOf(text: string): number {
  */
 export async function withId<T>(path: string, request: unknown, send: (id: string) => Promise<T>): Promise<T> {
   const name = `${path} ${checksumOf(JSON.stringify(request))}`;
-  const id = unanswered()[name] ?? randomId();
-  tabStorage.setItem(ITEM, JSON.stringify({ ...unanswered(), [name]: id }));
+  const earlier = unanswered()[name];
+  const at = Date.now();
+  const id = earlier !== undefined && at < earlier.at + REPEATED_WITHIN_MS ? earlier.id : randomId();
+  tabStorage.setItem(ITEM, JSON.stringify({ ...unanswered(), [name]: { id, at } }));
   try {
     const response = await send(id);
     forget((other) => other.startsWith(REVERSIBLE.exec(path)?.[0] ?? name));

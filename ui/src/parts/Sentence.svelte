@@ -1,6 +1,6 @@
 <script lang="ts">
   import { codeParts, sentenceParts } from './sentence.ts';
-  import { inUiWords } from './ui-words.ts';
+  import { inUiWords } from './form/ui-words.ts';
 
   /** A fragment continues other text, so it gets no capital and no full stop. A verbatim text may quote a program, so its flags stay. */
   const { text, isFragment = false, isVerbatim = false }: { text: string; isFragment?: boolean; isVerbatim?: boolean } = $props();

@@ -91,8 +91,7 @@ const submitter = {
         const options = { fromFlags: true, labels: FORM_LABELS, outFolders: ['/results'], onProgress: onStep, isScheduled, ...again };
         packed = [await packJob(job, '/', newId(), options).catch((error: unknown) => Promise.reject(namingFlags(error)))];
       }
-      retried =
-        earlier?.isRetry && packed[0] ? { job: earlier.id, id: newId(), changes: retryChanges(earlier, packed[0].spec) } : undefined;
+      retried = earlier?.isRetry && packed[0] ? { job: earlier.id, id: newId(), changes: retryChanges(earlier, packed[0]) } : undefined;
       const sources = 'jobFile' in request ? {} : { dropped: files, comparison, fetchInput };
       const previews = await Promise.all(packed.map((job) => previewOf(job, sources)));
       return {

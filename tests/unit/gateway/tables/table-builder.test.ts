@@ -11,7 +11,7 @@ import { TableBuilder } from '#gateway/tables/table-builder.ts';
 import { sha256Hex } from '#runtime/identity/digest.ts';
 import { type Files, fileSetOf } from '#tests/support/file-sets.ts';
 
-const STRICT = { onLoss: expect.unreachable, acceptsHeader: () => true };
+const STRICT = { onLoss: expect.unreachable, acceptsHeader: () => true, acceptsLabels: () => true };
 
 describe('the records of a result', () => {
   it.each<[string, object[], string?]>([
@@ -31,6 +31,8 @@ describe('the records of a result', () => {
     ['Running\n{"a": 5, "b\nDone\n', [{ '\0': 'the result: line 2 is not a JSON record' }]],
     ['{"lr": 0.1}\n0.91\n', [{ lr: '0.1', result: '0.91' }]],
     ['{"lr": 0.1}\nloss: 0.9\nloss: 0.1\n', [{ lr: '0.1', loss: '0.1' }]],
+    ['n,time (T=300)\n2,25\n', [{ n: '2', 'time (T=300)': '25' }]],
+    ['speed\n2\n', [{ speed: '2' }]],
     ['start\n1.5\n', [{ result: '1.5' }]],
     ['Warning, slow disk\nn,loss\n1,0.5\nFinished, bye\n', [{ n: '1', loss: '0.5' }]],
     ['0.50\n', [{ result: '0.50' }]],
@@ -194,6 +196,12 @@ describe('the table of a job', () => {
     const namesOf = async (...texts: string[]) =>
       (await tableOf(texts.map((text) => [{}, text]))).json.columns.flatMap(({ kind, name }) => (kind === 'result' ? name : []));
     expect(await namesOf('a,b\n1,2', 'a,b,c\n1,2,3', 'nothing found')).toEqual(['a', 'b', 'c', 'result']);
+    expect(await namesOf('n,a\n1,2', 'n,b\n1,2', 'n,a,b\n1,2,3')).toEqual(['n', 'a', 'b']);
+    expect(await namesOf('Fold 1: 0.9', 'Fold 2: 0.8')).toEqual(['label', 'result']);
+    expect(await namesOf(`${Array.from({ length: 1_200 }, (_, n) => `Epoch ${n}: 0.5\n`).join('')}accuracy: 0.9`)).toEqual([
+      'accuracy',
+      'result',
+    ]);
     expect(await namesOf('run_1\n5', 'run_2\n6')).toEqual(['result']);
     expect(await namesOf(...Array.from({ length: 20 }, () => 'Hello, Ann\nbye, now'), 'Hello, Bob\nbye, now')).toEqual(['result']);
   });

@@ -1,6 +1,6 @@
 import { expect, it } from 'vitest';
 
-import { inUiWords } from '../../../../ui/src/parts/ui-words.ts';
+import { inUiWords } from '../../../../ui/src/parts/form/ui-words.ts';
 
 it.each([
   [

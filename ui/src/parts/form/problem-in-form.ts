@@ -1,6 +1,6 @@
 import type { ProblemJson } from '#contract/api/live.ts';
 
-import { inUiWords } from '../ui-words.ts';
+import { inUiWords } from './ui-words.ts';
 
 function fieldNamed(form: HTMLFormElement, name: string): HTMLInputElement | undefined {
   const field = form.elements.namedItem(name);

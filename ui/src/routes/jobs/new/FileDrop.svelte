@@ -19,6 +19,8 @@
   let replaced = $state.raw<readonly Item[]>([]);
   /** A file has changed on disk, so its earlier version cannot be kept. */
   let asksAgain = false;
+  /** The browser's file dialog takes the focus, although the user has not left the form. */
+  let isPicking = false;
   let group: HTMLElement;
   let filePicker: HTMLInputElement;
   let folderPicker: HTMLInputElement;
@@ -74,25 +76,31 @@
     void action.run(async () => add(await droppedFiles(transfer)));
   }
 
+  function pick(input: HTMLInputElement): void {
+    isPicking = true;
+    input.click();
+  }
+
   function onpicked({ currentTarget: input }: { currentTarget: HTMLInputElement }): void {
     const added = pickedFiles(input.files);
     input.value = '';
+    isPicking = false;
     void action.run(() => add(added));
   }
 </script>
 
-<svelte:window {ondragover} {ondrop} ondragleave={() => (isOver = false)} onblur={expirePickedFolders} />
+<svelte:window {ondragover} {ondrop} ondragleave={() => (isOver = false)} onblur={() => isPicking || expirePickedFolders()} />
 
 <div bind:this={group} class={['drop stack', { over: isOver }]} role="group" aria-label="Files">
   <div class="toolbar">
     <p><b>{action.busy ? 'Listing the files…' : 'Drop files or folders here'}</b><br /><span class="quiet">{hint}</span></p>
     <div class="end">
-      <Button onclick={() => filePicker.click()}>Add files</Button>
-      <Button onclick={() => folderPicker.click()}>Add folder</Button>
+      <Button onclick={() => pick(filePicker)}>Add files</Button>
+      <Button onclick={() => pick(folderPicker)}>Add folder</Button>
     </div>
   </div>
-  <input bind:this={filePicker} type="file" multiple hidden aria-label="Files to add" onchange={onpicked} />
-  <input bind:this={folderPicker} type="file" webkitdirectory hidden aria-label="Folder to add" onchange={onpicked} />
+  <input bind:this={filePicker} type="file" multiple hidden aria-label="Files to add" onchange={onpicked} oncancel={() => (isPicking = false)} />
+  <input bind:this={folderPicker} type="file" webkitdirectory hidden aria-label="Folder to add" onchange={onpicked} oncancel={() => (isPicking = false)} />
   {#if action.problem}<Problem problem={action.problem} />{/if}
   {#if replaced.length > 0}
     <Notice tone="warn" role="alert">

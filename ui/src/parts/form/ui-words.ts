@@ -5,7 +5,7 @@ import { POOL_SETTINGS } from '#contract/pools/pool-settings.ts';
 import type { Settings } from '#contract/setting.ts';
 import type { FlagLabels } from '#sdk/client/run-flags/flag-labels.ts';
 
-import { FORM_LABELS } from '../routes/jobs/new/field-names.ts';
+import { FORM_LABELS } from '../../routes/jobs/new/field-names.ts';
 
 /** The grid words its advice for the CLI. The UI names its own pages and fields instead, and keeps a command for which it has none. */
 
