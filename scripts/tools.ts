@@ -95,6 +95,7 @@ const SYSTEM: readonly Tool[] = [
     variable: ['CORPGRID_ACTIONLINT', 'bin/actionlint'],
     recipe: { conda: 'actionlint=1.7.12' },
   },
+  { name: 'lsof', check: inSystem('lsof'), files: ['unit/runtime/net/local-peer'], recipe: { apt: 'lsof' } },
   { name: 'jq', check: 'jq --version', usedBy: ['integration/references.slow'], recipe: { apt: 'jq' } },
   { name: 'tmux', check: inSystem('tmux top vi'), files: ['integration/exec.slow'], recipe: { apt: 'tmux procps vim' } },
   {

@@ -40,7 +40,7 @@ const VARIABLES: Readonly<Record<string, Readonly<Record<string, Variable>>>> = 
     CORPGRID_COMMAND: { meaning: 'How hints name the CLI, for a wrapper or an alias', default: 'as it was started' },
     CORPGRID_ALLOW_UIDS: {
       meaning:
-        'The ids of further users who may connect to `corpgrid proxy` and to published ports on Linux, such as `0` for a container that runs as root',
+        'The ids of further users who may connect to `corpgrid proxy` and to published ports on Linux, such as `0` for a container that runs as root. On any system, `all` allows every user',
     },
     CORPGRID_CREDENTIALS: {
       meaning:

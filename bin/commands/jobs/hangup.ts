@@ -11,7 +11,7 @@ export function outlivesTerminal(): boolean {
   });
 }
 
-/** Makes `nohup` work. */
+/** Makes `nohup` work. Windows ends a process whose console has closed, whatever its handler does. */
 export function ignoreHangupUnderNohup(): void {
-  if (outlivesTerminal()) process.on('SIGHUP', () => {});
+  if (process.platform !== 'win32' && outlivesTerminal()) process.on('SIGHUP', () => {});
 }

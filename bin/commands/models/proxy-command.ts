@@ -58,7 +58,6 @@ async function runProxy(options: ProxyOptions): Promise<void> {
   });
   if (options.json === true) printJson({ url: proxy.url });
   else print(`serving the models of ${url} at ${proxy.url}`);
-  if (process.platform !== 'linux') note('every user of this machine can call them with your key');
   await stopped;
   await proxy.close();
 }

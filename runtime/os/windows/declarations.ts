@@ -8,7 +8,7 @@ export const TYPES = {
   uint8_t: ['BYTE'],
   uint16_t: ['WORD'],
   uint32_t: ['DWORD', 'UINT', 'ULONG', 'SECURITY_INFORMATION', 'EXECUTION_STATE'],
-  int32_t: ['BOOL', 'HRESULT', 'JOBOBJECTINFOCLASS', 'SE_OBJECT_TYPE', 'ACCESS_MODE', 'TRUSTEE_FORM', 'TRUSTEE_TYPE'],
+  int32_t: ['BOOL', 'HRESULT', 'JOBOBJECTINFOCLASS', 'SE_OBJECT_TYPE', 'ACCESS_MODE', 'TCP_TABLE_CLASS', 'TRUSTEE_FORM', 'TRUSTEE_TYPE'],
   int: ['LONG', 'NTSTATUS', 'SYSTEM_INFORMATION_CLASS', 'PROCESSINFOCLASS', 'POWER_INFORMATION_LEVEL', 'WTS_INFO_CLASS'],
   int64_t: ['LARGE_INTEGER'],
   uint64_t: ['ULONGLONG'],
@@ -165,6 +165,8 @@ export const OFFSETS = {
     SessionId: 100,
   },
   JOBOBJECT_BASIC_PROCESS_ID_LIST: { NumberOfProcessIdsInList: 4, ProcessIdList: 8 },
+  MIB_TCPROW_OWNER_PID: { dwLocalAddr: 4, dwLocalPort: 8, dwRemoteAddr: 12, dwRemotePort: 16, dwOwningPid: 20 },
+  MIB_TCP6ROW_OWNER_PID: { ucLocalAddr: 0, dwLocalPort: 20, ucRemoteAddr: 24, dwRemotePort: 44, dwOwningPid: 52 },
 } as const;
 
 /** By library: the type of the result, and the parameters. */
@@ -232,7 +234,10 @@ export const FUNCTIONS = {
     WTSQuerySessionInformationW: ['BOOL', 'HANDLE, DWORD, WTS_INFO_CLASS, _Out_ LPWSTR *, _Out_ DWORD *'],
     WTSFreeMemory: ['void', 'PVOID'],
   },
-  iphlpapi: { GetNetworkConnectivityHint: ['DWORD', '_Out_ NL_NETWORK_CONNECTIVITY_HINT *'] },
+  iphlpapi: {
+    GetNetworkConnectivityHint: ['DWORD', '_Out_ NL_NETWORK_CONNECTIVITY_HINT *'],
+    GetExtendedTcpTable: ['DWORD', 'PVOID, _Inout_ DWORD *, BOOL, ULONG, TCP_TABLE_CLASS, ULONG'],
+  },
   winhttp: {
     WinHttpGetIEProxyConfigForCurrentUser: ['BOOL', '_Out_ WINHTTP_CURRENT_USER_IE_PROXY_CONFIG *'],
     WinHttpGetDefaultProxyConfiguration: ['BOOL', '_Out_ WINHTTP_PROXY_INFO *'],
@@ -260,6 +265,8 @@ export const FUNCTIONS = {
       'BOOL',
       'PSECURITY_DESCRIPTOR, DWORD, SECURITY_INFORMATION, _Out_ LPWSTR *, ULONG *',
     ],
+    OpenProcessToken: ['BOOL', 'HANDLE, DWORD, _Out_ HANDLE *'],
+    ConvertSidToStringSidW: ['BOOL', 'PSID, _Out_ LPWSTR *'],
     GetTokenInformation: ['BOOL', 'HANDLE, UINT, PVOID, DWORD, _Out_ DWORD *'],
     SetEntriesInAclW: ['DWORD', 'ULONG, EXPLICIT_ACCESS_W *, PACL, _Out_ PACL *'],
     SetNamedSecurityInfoW: ['DWORD', 'LPWSTR, SE_OBJECT_TYPE, SECURITY_INFORMATION, PSID, PSID, PACL, PACL'],
@@ -299,6 +306,9 @@ export const WIN = {
   WTS_CURRENT_SESSION: 0xffff_ffff,
   SYNCHRONIZE: 0x10_0000,
   RRF_RT_REG_SZ: 2,
+  AF_INET: 2,
+  AF_INET6: 23,
+  TCP_TABLE_OWNER_PID_CONNECTIONS: 4,
 
   ERROR_ALREADY_EXISTS: 183,
   ERROR_PIPE_BUSY: 231,
@@ -364,6 +374,8 @@ export const WIN = {
 
   SE_GROUP_ENABLED: 4,
   SE_FILE_OBJECT: 1,
+  TOKEN_QUERY: 8,
+  TokenUser: 1,
   TokenPrivileges: 3,
   DACL_SECURITY_INFORMATION: 4,
   GRANT_ACCESS: 1,

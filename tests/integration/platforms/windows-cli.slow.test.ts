@@ -1,12 +1,14 @@
 import { existsSync, readFileSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
 
-import { afterAll, beforeAll, expect, it } from 'vitest';
+import { afterAll, beforeAll, expect, it, onTestFinished } from 'vitest';
 
+import { freePort } from '#agent/inference/llama-server/free-port.ts';
 import { writeTree } from '#tests/support/environments.ts';
 import { type Grid, startGrid } from '#tests/support/grid.ts';
 import { Wine } from '#tests/support/platforms/wine.ts';
 import { type Ended, runCorpgrid } from '#tests/support/run-corpgrid.ts';
+import { waitUntil } from '#tests/support/wait-until.ts';
 
 /** The CLI and cmd.exe under Wine, with a Linux agent and a Windows agent. */
 
@@ -175,4 +177,15 @@ it.each([
 ])('the inputs %j are named at the submission, and fail on Windows', async (files, flags) => {
   const { code, stderr } = await fromLinux(files, 'run', '--os', 'windows', ...flags, '--', 'cmd', '/c', 'dir');
   expect([code, stderr]).toEqual([1, expect.stringMatching(/warning: Windows cannot store[^]*Windows cannot store/)]);
+});
+
+it('the Windows proxy serves its own user, and refuses a connection that it cannot attribute', async () => {
+  const [program, port] = [`${wine.release}\\bin\\machine.js`, await freePort()];
+  const proxy = wine.start([wine.node, program, 'proxy', '--port', String(port)], { env: login() });
+  onTestFinished(() => proxy.stop());
+  const url = `http://127.0.0.1:${port}/v1/models`;
+  const fromLinux = async () => (await fetch(url).catch(() => undefined))?.status;
+  await waitUntil('the proxy listens', async () => (await fromLinux()) !== undefined);
+  expect(await fromLinux()).toBe(403);
+  expect(linesOf(await wine.run([wine.node, '-e', `fetch('${url}').then(({ status }) => console.log(String(status)))`]))).toEqual(['200']);
 });

@@ -8,9 +8,19 @@ import { loadWin32 } from '#runtime/os/windows/win32.ts';
 /** Compiles what CorpGrid declares about Windows against mingw-w64's headers. A declaration that differs from theirs is an error. */
 
 const { koffi } = loadWin32();
-const HEADERS = ['windows.h', 'aclapi.h', 'userenv.h', 'sddl.h', 'winhttp.h', 'winternl.h', 'powrprof.h', 'wtsapi32.h'].map(
-  (name) => `#include <${name}>`,
-);
+const HEADERS = [
+  'winsock2.h',
+  'ws2ipdef.h',
+  'windows.h',
+  'iphlpapi.h',
+  'aclapi.h',
+  'userenv.h',
+  'sddl.h',
+  'winhttp.h',
+  'winternl.h',
+  'powrprof.h',
+  'wtsapi32.h',
+].map((name) => `#include <${name}>`);
 /** Exported by ntdll.dll, but in no header. */
 const UNDOCUMENTED = ['NTSTATUS NtSuspendProcess(HANDLE);', 'NTSTATUS NtResumeProcess(HANDLE);'];
 /** Debian 12's headers lack these, so they are not checked independently. */

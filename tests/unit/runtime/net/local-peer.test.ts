@@ -47,12 +47,13 @@ async function listen(host: string) {
 
 afterEach(() => void vi.unstubAllEnvs());
 
-describe.runIf(process.platform === 'linux')('a local listener', () => {
+// macOS asks lsof, which Linux has too.
+describe.runIf(process.platform === 'linux').each(['linux', 'darwin'] as const)('a local listener on %s', (platform) => {
   it.each(ROUTES)('accepts its own user from %s on %s, also after a half close', async (from, on) => {
     const { port, accepted } = await listen(on);
     connect(port, from).end();
     await once((await accepted).resume(), 'end');
-    expect(await localPeerCheck()(await accepted)).toBeUndefined();
+    expect(await localPeerCheck(platform)(await accepted)).toBeUndefined();
   });
 
   it('refuses a list of users that has no ids', () => {
@@ -64,7 +65,7 @@ describe.runIf(process.platform === 'linux')('a local listener', () => {
     it.each(ROUTES)('refuses that user from %s on %s', async (from, on) => {
       const { port, accepted } = await listen(on);
       const request = requestAs(OTHER_UID, from, port);
-      const refusal = await localPeerCheck()(await accepted);
+      const refusal = await localPeerCheck(platform)(await accepted);
       (await accepted).end();
       await request;
       expect(refusal).toMatchObject({ code: 'FORBIDDEN', fix: expect.stringContaining(`CORPGRID_ALLOW_UIDS=${OTHER_UID}`) });
@@ -74,27 +75,30 @@ describe.runIf(process.platform === 'linux')('a local listener', () => {
       const { port, accepted } = await listen('127.0.0.1');
       const script = `process.setuid(${OTHER_UID}); net.connect(${port}, '127.0.0.1', () => process.exit())`;
       await promisify(execFile)(process.execPath, ['-e', script]);
-      expect(await localPeerCheck()(await accepted)).toMatchObject({ code: 'FORBIDDEN' });
+      expect(await localPeerCheck(platform)(await accepted)).toMatchObject({ code: 'FORBIDDEN' });
     });
+  });
+});
 
-    it.each([
-      ['', '403'],
-      [`7,${OTHER_UID}`, '200'],
-    ])('the proxy with CORPGRID_ALLOW_UIDS=%s answers %s', async (uids, status) => {
-      vi.stubEnv('CORPGRID_ALLOW_UIDS', uids);
-      const grid = new GridUpstream(() => ({ url: 'http://127.0.0.1:1', key: 'unused', pin: undefined }));
-      const proxy = await startModelProxy({ port: 0, grid, origins: [], onError: () => undefined });
-      onTestFinished(() => proxy.close());
-      expect(await requestAs(OTHER_UID, '127.0.0.1', new URL(proxy.url).port)).toContain(`HTTP/1.1 ${status}`);
-    });
+describe.runIf(process.platform === 'linux' && process.getuid?.() === 0)('a second user', () => {
+  it.each([
+    ['', '403'],
+    [`7,${OTHER_UID}`, '200'],
+    ['all', '200'],
+  ])('the proxy with CORPGRID_ALLOW_UIDS=%s answers %s', async (uids, status) => {
+    vi.stubEnv('CORPGRID_ALLOW_UIDS', uids);
+    const grid = new GridUpstream(() => ({ url: 'http://127.0.0.1:1', key: 'unused', pin: undefined }));
+    const proxy = await startModelProxy({ port: 0, grid, origins: [], onError: () => undefined });
+    onTestFinished(() => proxy.close());
+    expect(await requestAs(OTHER_UID, '127.0.0.1', new URL(proxy.url).port)).toContain(`HTTP/1.1 ${status}`);
+  });
 
-    it('a published port resets that user’s connection', async () => {
-      const published = await LocalPorts.listen([{ port: 8_888, local: 0 }]);
-      onTestFinished(() => published.close());
-      published.use({ isClosed: false, open: (socket: Socket) => void socket.resume().end('served') } as unknown as TunnelEnd);
-      const [{ local }] = published.ports;
-      expect(await requestAs(OTHER_UID, '127.0.0.1', local)).toMatch(/^E(CONNRESET|PIPE)/);
-      expect(await requestAs(0, '127.0.0.1', local)).toBe('served');
-    });
+  it('a published port resets that user’s connection', async () => {
+    const published = await LocalPorts.listen([{ port: 8_888, local: 0 }]);
+    onTestFinished(() => published.close());
+    published.use({ isClosed: false, open: (socket: Socket) => void socket.resume().end('served') } as unknown as TunnelEnd);
+    const [{ local }] = published.ports;
+    expect(await requestAs(OTHER_UID, '127.0.0.1', local)).toMatch(/^E(CONNRESET|PIPE)/);
+    expect(await requestAs(0, '127.0.0.1', local)).toBe('served');
   });
 });
