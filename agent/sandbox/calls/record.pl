@@ -3,6 +3,7 @@
 # changing a path in between.
 
 my ($ACCESS_MODE, $O_WRONLY, $O_CREAT, $O_EXCL_OR_TRUNC, $O_APPEND) = (3, 1, 0x40, 0x280, 0x400);
+my $READ_OR_EXECUTE = 5;
 my ($READ_FILE, $READ_DIR, $MAKE_REG) = (0x4, 0x8, 0x100);
 # How a command has used a path. A higher value says more surely that it wanted the contents.
 my ($OVERWRITES, $CHECKS, $APPENDS, $READS) = (0, 1, 2, 3);
@@ -212,7 +213,8 @@ sub count_check {
 
 $HANDLERS{look} = sub {
   my $pid = $_[0];
-  my ($path) = &take_path or return;
+  my ($path, $rights) = &take_path or return;
+  note('missing', $path) if $CALLS[$call_number][2] =~ /access/ && $rights & $READ_OR_EXECUTE && in_work($path) && is_stand_in($path);
   count_check($pid, $path);
   note('timeZone', '', '') if $path =~ $TIME_ZONE;
   revise_listing($path) if @last_listed;

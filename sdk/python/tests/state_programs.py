@@ -125,6 +125,7 @@ programs = []
 END = """
 def run(pool):
     results = {}
+    pool.submit(os.listdir, "data").result()  # After a later miss, a call that uses the state of earlier ones raises.
     for number, kind, one, other, reads_scale in programs:
         results[number] = [use(pool, kind, one, other, range(1, 5))]
         if kind == "changed global":

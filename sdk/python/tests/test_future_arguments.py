@@ -72,6 +72,7 @@ def test_a_blocked_call_can_be_cancelled_and_does_not_hold_up_the_shutdown(execu
     assert other.cancelled()
 
 
+@pytest.mark.slow
 def test_a_kept_result_crosses_the_link_only_when_it_is_asked_for_even_after_the_shutdown(grid: LocalGrid, executor: Any) -> None:
     parts = [blob(executor, seed) for seed in range(4)]
     assert executor.submit(lambda parts: [part[:4] for part in parts], parts).result() == [random.Random(n).randbytes(4) for n in range(4)]
@@ -81,6 +82,7 @@ def test_a_kept_result_crosses_the_link_only_when_it_is_asked_for_even_after_the
     assert parts[2].result() is parts[2].result()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("size", [10, kept.MIN_KEPT_BYTES - 6, kept.MIN_KEPT_BYTES - 5, SIZE])
 def test_any_number_of_kept_results_of_any_size_reach_a_call(executor: Any, size: int) -> None:
     parts = [blob(executor, seed, size) for seed in range(70)]
@@ -91,6 +93,7 @@ def test_any_number_of_kept_results_of_any_size_reach_a_call(executor: Any, size
     assert list(executor.with_options(keep=True).map(bytes, parts)) == wanted
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("count", [10, SIZE])
 def test_a_kept_result_reaches_later_calls_without_the_changes_of_the_program(executor: Any, count: int) -> None:
     numbers = executor.with_options(keep=True).submit(list, range(count))
@@ -106,6 +109,7 @@ def test_a_worker_cannot_ask_for_a_class_that_it_has_not_got(grid: LocalGrid, ex
     assert output.kept().output.result_of(bytes(forged)).classes == []
 
 
+@pytest.mark.slow
 def test_the_class_of_a_kept_object_reaches_the_next_worker(executor: Any) -> None:
     @dataclasses.dataclass
     class Sample:
@@ -115,6 +119,7 @@ def test_the_class_of_a_kept_object_reaches_the_next_worker(executor: Any) -> No
     assert executor.submit(lambda sample: len(sample.data), sample).result() == SIZE
 
 
+@pytest.mark.slow
 def test_the_result_of_another_executor_passes_through_the_client(grid: LocalGrid, executor: Any) -> None:
     with corpgrid.Executor(2) as other:
         assert other.submit(len, blob(executor, 1)).result() == SIZE
@@ -154,6 +159,7 @@ def test_keep_needs_stored_results() -> None:
         corpgrid.Executor(durable=False).with_options(keep=True)
 
 
+@pytest.mark.slow
 def test_dask_keeps_its_chunks_on_the_grid(grid: LocalGrid, executor: Any) -> None:
     table = arrays.random.default_rng(1).random((1000, 1000), chunks=500)
     spread = (table - table.mean(axis=0)).std()
@@ -164,6 +170,7 @@ def test_dask_keeps_its_chunks_on_the_grid(grid: LocalGrid, executor: Any) -> No
     assert lazy.map(len).compute(scheduler=executor) == [SIZE + n for n in range(4)]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("form", ["csv", "parquet"])
 def test_dask_reads_the_copies_of_sent_files(grid: LocalGrid, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, form: str) -> None:
     monkeypatch.chdir(tmp_path)

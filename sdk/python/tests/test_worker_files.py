@@ -3,8 +3,10 @@
 import glob
 import importlib
 import logging
+import multiprocessing.pool
 import os
 import pickle
+import queue
 import shutil
 import subprocess
 import sys
@@ -13,7 +15,7 @@ import threading
 import time
 from collections import deque
 from collections.abc import Callable, Iterator
-from concurrent.futures import Future, ThreadPoolExecutor
+from concurrent.futures import Future, ProcessPoolExecutor, ThreadPoolExecutor
 from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
@@ -79,6 +81,7 @@ SEARCHES: dict[str, Callable[[], object]] = {
 }
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", SEARCHES)
 def test_a_call_that_misses_a_file_runs_again_with_the_project(name: str) -> None:
     write({"data/sent.csv": "", "data/other[1].csv": "1"})
@@ -126,6 +129,7 @@ def test_no_call_keeps_a_value_that_was_computed_without_a_file() -> None:
         assert list(executor.map(lambda _: cached(), range(20))) == ["5"] * 20
 
 
+@pytest.mark.slow
 def test_a_second_run_replaces_its_outputs_but_no_edited_file_and_none_of_the_user() -> None:
     for text in ("first", "second"):
         assert run(write, {"out/a": text}) is None
@@ -140,6 +144,7 @@ def test_a_second_run_replaces_its_outputs_but_no_edited_file_and_none_of_the_us
     assert (Path("out/a").read_text(), Path("mine").read_text()) == ("third", "same")
 
 
+@pytest.mark.slow
 def test_a_later_call_reads_and_extends_the_output_of_an_earlier_one() -> None:
     with corpgrid.Executor(1) as executor:
         for _ in range(2):
@@ -163,6 +168,7 @@ def test_concurrent_calls_cannot_overwrite_each_others_file() -> None:
     assert "also written by another call" in str(second.exception())
 
 
+@pytest.mark.slow
 def test_caches_stay_on_the_worker() -> None:
     square = joblib.Memory("cache", verbose=0).cache(lambda number: number**2)
     assert square(2) == 4
@@ -172,6 +178,7 @@ def test_caches_stay_on_the_worker() -> None:
     assert sorted(Path().rglob("*")) == before
 
 
+@pytest.mark.slow
 def test_a_change_that_cannot_arrive_raises_unless_outputs_leaves_it_out() -> None:
     write({"a": ""})
     assert "deleted a file" in str(run(os.remove, "a", files="a"))
@@ -204,6 +211,7 @@ def test_what_a_subprocess_prints_beyond_the_size_of_the_log_arrives(capfd: pyte
     assert logged + held == "".join(f"{number + 1}\n" for number in range(300_000))
 
 
+@pytest.mark.slow
 def test_empty_folders_modes_and_times_arrive() -> None:
     assert (
         run(os.system, "mkdir -p a/empty .hidden; cd a; touch tool text key; chmod 750 . tool; chmod 600 key; touch -t 200101010000 text")
@@ -222,6 +230,7 @@ def test_empty_folders_modes_and_times_arrive() -> None:
     assert "written by everyone" in str(run(os.system, "touch open; chmod 666 open"))
 
 
+@pytest.mark.slow
 def test_links_arrive_as_links_also_in_a_second_run() -> None:
     write({"sent": "mine"})
     for name in ("one", "two"):
@@ -232,6 +241,7 @@ def test_links_arrive_as_links_also_in_a_second_run() -> None:
     assert Path("sent").read_text() == "mine"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("target", [".", "..", "/etc/passwd", "private", "private/a", "nowhere", "out/../private"])
 def test_an_untrusted_device_links_only_to_what_it_has_had(target: str) -> None:
     write({"private/a": ""})
@@ -239,6 +249,7 @@ def test_an_untrusted_device_links_only_to_what_it_has_had(target: str) -> None:
     assert os.listdir() == ["private"]
 
 
+@pytest.mark.slow
 def test_a_change_of_an_unsent_path_is_not_lost(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.syspath_prepend(Path.cwd())
     write({"old": "", "full/a": "", "full/.hidden": "", "plugins/one.py": "NAME = 1"})
@@ -252,6 +263,7 @@ def test_a_change_of_an_unsent_path_is_not_lost(monkeypatch: pytest.MonkeyPatch)
     assert "hidden" in str(run(write, {"new/.gitignore": "*.o"}))
 
 
+@pytest.mark.slow
 def test_what_a_thread_or_an_open_file_writes_arrives() -> None:
     assert run(lambda: threading.Timer(0.05, write, [{"late": "1"}]).start()) is None
     with corpgrid.Executor(1, initializer=lambda: setattr(sys, "kept", open("log", "w"))) as executor:
@@ -266,6 +278,7 @@ def test_an_output_does_not_detach_a_file_that_the_program_has_open() -> None:
     assert Path("log").read_text() == "new\nlast\n"
 
 
+@pytest.mark.slow
 def test_files_outside_the_project_that_the_program_names_raise(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     (tmp_path / "sandbox").mkdir()
     write({"home/.rc": "", "project/a": ""})
@@ -278,6 +291,7 @@ def test_files_outside_the_project_that_the_program_names_raise(tmp_path: Path, 
     assert "temporary file" in str(run(tempfile.mkstemp, env=env))
 
 
+@pytest.mark.slow
 def test_the_working_directory_is_that_of_the_first_call() -> None:
     write({"a": "outer", "data/a": "inner"})
     with corpgrid.Executor(1) as executor:
@@ -307,6 +321,7 @@ def test_pickles_are_not_collected_from_a_job_for_all_devices() -> None:
         Collection(connection, Options(pickle_results=True), "n", Mock())
 
 
+@pytest.mark.slow
 def test_what_a_thread_pool_or_a_dropped_subprocess_writes_later_arrives() -> None:
     assert run(lambda: bool(ThreadPoolExecutor().submit(lambda: time.sleep(0.05) or write({"task": "1"})))) is True
     assert run(lambda: bool(subprocess.Popen("sleep 0.05; echo 2 > process", shell=True))) is True
@@ -314,6 +329,7 @@ def test_what_a_thread_pool_or_a_dropped_subprocess_writes_later_arrives() -> No
     assert run(lambda: setattr(sys, "server", subprocess.Popen("cat", stdin=subprocess.PIPE))) is None
 
 
+@pytest.mark.slow
 @pytest.mark.skipif(sys.platform != "linux", reason="only Linux shows the processes of a call")
 def test_what_a_background_or_a_kept_process_writes_later_arrives() -> None:
     def keep(line: str, **options: Any) -> None:
@@ -326,6 +342,39 @@ def test_what_a_background_or_a_kept_process_writes_later_arrives() -> None:
         assert "would be incomplete" in str(executor.submit(keep, "gzip > a.gz", stdin=subprocess.PIPE).exception())
 
 
+@pytest.mark.slow
+def test_what_a_waiting_thread_or_a_pool_of_processes_writes_later_arrives() -> None:
+    def late(name: str) -> None:
+        time.sleep(0.05)
+        write({name: ""})
+
+    def start() -> None:
+        vars(sys)["names"] = names = queue.Queue[str]()
+        threading.Thread(target=lambda: [*map(late, iter(names.get, None))], daemon=True).start()
+        vars(sys)["pools"] = ProcessPoolExecutor(1, multiprocessing.get_context("fork")), multiprocessing.pool.ThreadPool(1)
+
+    with corpgrid.Executor(1, initializer=start) as executor:
+        executor.submit(lambda: bool(vars(sys)["pools"][0].submit(os.system, "sleep 0.05; touch process"))).result()
+        executor.submit(lambda: bool(vars(sys)["pools"][1].apply_async(late, ["pool"]))).result()
+        executor.submit(lambda: vars(sys)["names"].put("thread")).result()
+        assert sorted(os.listdir()) == ["pool", "process", "thread"]
+
+
+@pytest.mark.slow
+def test_a_stand_in_never_takes_the_place_of_its_file() -> None:
+    write({"data/.settings": "text"})
+    with corpgrid.Executor(1, files="data", outputs="moved") as executor:
+        assert "found no data/.settings" in str(executor.submit(os.rename, "data", "moved").exception())
+    assert not Path("moved").exists()
+
+
+@pytest.mark.slow
+def test_a_cache_that_the_result_names_is_an_output() -> None:
+    assert run(lambda: write({"node_modules/a": "", "node_modules/b": ""}) or Path("node_modules/a")).exists()
+    assert not Path("node_modules/b").exists()
+
+
+@pytest.mark.slow
 def test_a_listing_has_the_names_of_what_is_not_sent() -> None:
     def listed() -> object:
         walked = sorted((folder, sorted(folders), sorted(files)) for folder, folders, files in os.walk("."))
@@ -338,6 +387,7 @@ def test_a_listing_has_the_names_of_what_is_not_sent() -> None:
     assert sorted(run(os.listdir, "data", files="data", job={"network": {"allow": ["example.com"]}})) == ["node_modules", "server.key"]
 
 
+@pytest.mark.slow
 def test_a_subprocess_cannot_make_a_folder_that_exists() -> None:
     write({"full/a": "", "make.sh": "mkdir $1 full"})
     for job in ({}, {"network": {"allow": ["example.com"]}}):
@@ -345,6 +395,7 @@ def test_a_subprocess_cannot_make_a_folder_that_exists() -> None:
             assert list(executor.map(lambda option: subprocess.call(["sh", "make.sh", option]), ["", "-p"])) == [1, 0]
 
 
+@pytest.mark.slow
 def test_a_new_mode_of_an_existing_folder_is_not_lost() -> None:
     write({"full/a": ""})
     os.chmod("full", 0o755)
@@ -355,6 +406,7 @@ def test_a_new_mode_of_an_existing_folder_is_not_lost() -> None:
     assert run(os.chmod, "full", 0o700) is None
 
 
+@pytest.mark.slow
 def test_a_binary_file_with_a_path_of_the_worker_raises() -> None:
     write({"a": ""})
     assert "relative paths" in run(lambda: Path("b").write_bytes(pickle.dumps(os.path.abspath("a"))), files="a").fix

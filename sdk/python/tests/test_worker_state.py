@@ -29,6 +29,7 @@ def run(folder: Path, script: str, own: str = "", *arguments: str, start: str = 
     return subprocess.check_output([sys.executable, "main.py", *arguments], cwd=folder, env=env, text=True).splitlines()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("count", "is_guarded"), [(100, True), (60, False)])
 def test_generated_programs_equal_the_pools(tmp_path: Path, count: int, is_guarded: bool) -> None:
     assert "\n\n".join(differences(tmp_path, "local", 1, count, is_guarded)[:5]) == ""
@@ -135,6 +136,7 @@ def test_typed_classes_sentinels_and_shared_objects_with_a_hash_arrive_whole(tmp
     assert run(tmp_path, script) == ["(True, 1, True)", "None [1]"]
 
 
+@pytest.mark.slow
 def test_each_submit_has_the_changes_of_an_imported_array_and_of_a_plain_function(tmp_path: Path) -> None:
     script = """
         from own import weights
@@ -235,6 +237,7 @@ def test_each_call_gets_its_future_as_it_was_submitted(tmp_path: Path) -> None:
     assert run(tmp_path, script) == ["[10, 20, ([1], [1], 0)]"]
 
 
+@pytest.mark.slow
 def test_a_changed_global_reaches_the_initializers_objects_cached_arguments_and_queries(tmp_path: Path) -> None:
     script = """
         import dataclasses, pandas
@@ -322,6 +325,7 @@ def test_functions_that_the_initializer_stores_see_changed_globals(tmp_path: Pat
     assert run(tmp_path, script) == ["(1, 2)", "(3, 4)"]
 
 
+@pytest.mark.slow
 def test_a_write_that_cannot_arrive_raises(tmp_path: Path) -> None:
     script = """
         import dask.array as da, multiprocessing, numpy as np
@@ -507,6 +511,7 @@ def test_a_script_that_submits_above_its_guard_travels_by_value(tmp_path: Path) 
     assert run(tmp_path, script) == ["1", "2"]
 
 
+@pytest.mark.slow
 def test_an_unguarded_script_brings_the_settings_of_common_libraries(tmp_path: Path) -> None:
     script = """
         import decimal, pandas, sklearn
@@ -613,12 +618,13 @@ def test_a_caught_refusal_still_raises_and_other_variables_and_flags_travel(tmp_
     assert run(tmp_path, script, "", "dQw4w9WgXcQ_1080p.mp4") == ["NOT_SENT NOT_SENT", "small 3 1 dQw4w9WgXcQ_1080p.mp4"]
 
 
+@pytest.mark.slow
 def test_a_miss_does_not_start_the_state_of_workers_again(tmp_path: Path) -> None:
     (tmp_path / "a.txt").write_text("text")
     script = """
         import numpy.random, own
         OWN, SEEDED, FRESH, LIMIT = random.Random(1), numpy.random.default_rng(1), numpy.random.default_rng(), 1
-        SEEN, COUNTS, CACHE, MODEL = [], {}, {}, None
+        SEEN, COUNTS, CACHE, MODEL, LAZY = [], {}, {}, None, None
         random.seed(1)
         class Box: count = 0
         box = Box()
@@ -629,9 +635,13 @@ def test_a_miss_does_not_start_the_state_of_workers_again(tmp_path: Path) -> Non
             if MODEL is None: MODEL = object()
             if key not in CACHE: CACHE[key] = LIMIT
             return CACHE[key], FRESH.random(), numpy.random.rand()
+        def lazy(_):
+            global LAZY
+            if LAZY is None: LAZY = random.Random(1)
+            return LAZY.random()
         def attribute(_): Box.count += 1
         steps = [lambda _: OWN.random(), lambda _: SEEDED.random(), lambda _: random.random(), lambda n: SEEN.append(n), count]
-        steps += [attribute, lambda n: box.items["a"].append(n), own.step]
+        steps += [attribute, lambda n: box.items["a"].append(n), own.step, lazy]
         def size(): return len(SEEN)
         if __name__ == "__main__":
             LIMIT = 2
@@ -646,7 +656,7 @@ def test_a_miss_does_not_start_the_state_of_workers_again(tmp_path: Path) -> Non
     """
     first, fix, *names = run(tmp_path, script, "TOTAL = 0\ndef step(n):\n    global TOTAL\n    TOTAL += n")
     assert (first, fix) == ("text None", 'To send your files, add Executor(files=["a.txt"]).')
-    assert names == ["OWN", "SEEDED", "the generator of random", "SEEN", "COUNTS", "Box.count", "box.items", "own.TOTAL"]
+    assert names == ["OWN", "SEEDED", "the generator of random", "SEEN", "COUNTS", "Box.count", "box.items", "own.TOTAL", "LAZY"]
 
 
 def test_the_random_objects_of_the_top_are_the_clients_or_raise(tmp_path: Path) -> None:
@@ -655,11 +665,14 @@ def test_the_random_objects_of_the_top_are_the_clients_or_raise(tmp_path: Path) 
         STAMP, WORDS = str(random.random()), {"a", "b", "c", "d"}
         pattern, stable, log = re.compile(STAMP), re.compile("|".join(sorted(WORDS))), logging.getLogger(STAMP)
         model, db = statistics.NormalDist(random.random()), sqlite3.connect(":memory:")
+        class Ranks:
+            def __init__(self): self.of = {id(self): 1}
+        ranks = Ranks()
         db.execute("create table t as select random()")
         ROWS = db.execute("select * from t").fetchall()
         USE_CUDA = "CORPGRID_WORKER" in os.environ
         DEVICE = "cuda" if USE_CUDA else "cpu"
-        def fine(mean): return log.debug(STAMP), all(map(stable.match, WORDS)), USE_CUDA, DEVICE, model.mean == mean
+        def fine(mean): return log.debug(STAMP), all(map(stable.match, WORDS)), USE_CUDA, DEVICE, model.mean == mean * ranks.of[id(ranks)]
         def built(): return bool(pattern.match(STAMP))
         def derived(): return db.execute("select * from t").fetchall() == ROWS
         if __name__ == "__main__":

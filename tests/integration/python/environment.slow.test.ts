@@ -88,7 +88,7 @@ it('workers get the client’s packages and modules, and no private name is look
   const { here, there, files, missing } = JSON.parse(stdout) as Record<string, unknown>;
   expect(there).toEqual(here);
   expect(here).toMatchObject({ 2: ['fork', 'editable', 'git'], 3: 1.5 });
-  expect(files).toEqual(['.packages', 'lab', 'model.py']);
+  expect(files).toEqual(['.env', '.venv', 'data.csv', 'hidden.py', 'main.py', 'model.py', 'more.py', 'sources']);
   expect(stderr).toContain('corpgrid-test-native 7: it has compiled code, and it is installed from a folder');
   expect(missing).toContain('corpgrid-test-native was not sent to the workers');
   expect(await locks()).toEqual([expect.stringContaining('numpy==2.1.3')]);

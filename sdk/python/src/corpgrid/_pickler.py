@@ -47,6 +47,7 @@ _BY_NAME: dict[object, Callable[[Any], Any]] = {
 if sys.version_info >= (3, 14):
     _BY_NAME[typing.TypeAliasType] = _deferred.reduce_alias
 
+_SHARED_GENERATORS = {"random": "_inst", "numpy.random.mtrand": "_rand"}
 source_files: set[str] = set()
 """The files of the functions that were pickled by value. The workers do not have them, so their tracebacks lack the lines."""
 
@@ -204,6 +205,9 @@ class Pickler(cloudpickle.Pickler):  # type: ignore[misc]
             return self._reduce_code(value)
         if kind in (pathlib.PosixPath, pathlib.WindowsPath):
             return local_path, (str(value) if value.is_absolute() else value.as_posix(),)
+        # A global that refers to a shared generator must follow the seeds that calls set.
+        if self._defined and (name := _SHARED_GENERATORS.get(kind.__module__)) and value is vars(sys.modules[kind.__module__])[name]:
+            return getattr, (sys.modules[kind.__module__], name)
         if kind is object or (kind in _BY_NAME and is_script(value.__module__)):
             return self._reduce_singleton(value) or _BY_NAME[kind](value)
         if sys.version_info >= (3, 14) and (reduced := _deferred.reduce(value)):

@@ -217,10 +217,8 @@ def _data_of_top(members: list[Global], dump: Dumper, top: Top | None) -> Dump |
                 each for each in (os.path.dirname(os.path.abspath(top.source.file)), os.getcwd(), os.path.expanduser("~")) if len(each) > 1
             ]
             is_local = any(os.fsencode(each) in data for each in texts)
-            is_own = any(top.decides_device(name) or top.has_secret_source(name) for name in names)
-            # A copy of a generator would give every worker the same numbers, and ignore the seeds that calls set.
-            is_object = not all(top.script.baseline[name,].is_data for name in names)
-            is_own = is_own or (is_object and any(each in data for each in (b"numpy.random", b"\x06random\x94", b"cuda")))
+            is_own = any(top.decides_device(name) or top.is_bound_to_client(name) for name in names)
+            is_own = is_own or (b"cuda" in data and not all(top.script.baseline[name,].is_data for name in names))
             # All of a large table would take seconds.
             with contextlib.suppress(ValueError):
                 is_own = is_own or any(holds_secret(name, data[: 2**18]) for name in names)

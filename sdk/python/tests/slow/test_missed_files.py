@@ -102,3 +102,14 @@ def test_a_subprocess_lists_what_is_not_sent_but_cannot_read_it() -> None:
         Path(name).write_text("text")
     assert run("grid.submit(shell, 'find . | sort').result()") == (str(subprocess.getoutput("find . | sort").split()), [])
     assert run("grid.submit(shell, 'test -f .settings && cat .settings').result()", files=["data"]) == ("", [".settings"])
+    assert run("grid.submit(shell, 'test -r .settings').result()", files=["data"]) == ("", [".settings"])
+    Path(".config").mkdir()
+    Path(".config/rate").touch()
+    assert run("grid.submit(shell, 'cat .config/rate').result()", files=["data"]) == ("", [".config/rate"])
+
+
+def test_a_package_below_src_has_the_clients_path() -> None:
+    Path("src/study").mkdir(parents=True)
+    Path("src/study/__init__.py").write_text("import os\ndef f(): return __file__[::-1], os.listdir(f'{__file__[:-21]}/data') != []")
+    Path("main.py").write_text(f"import sys; sys.path.append({os.path.abspath('src')!r}); import study\n{PROGRAM}")
+    assert run("grid.submit(study.f).result()") == (str((os.path.abspath("src/study/__init__.py")[::-1], True)), [])

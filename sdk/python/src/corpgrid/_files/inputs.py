@@ -75,6 +75,8 @@ class Inputs:
             listing = Listing([str(cwd)])
             sizes = {Path(file): version[0] for file, version in listing.files.items()}
             files = {*not_ignored(cwd, [*sizes]), *filter(was_returned, sizes)}
+            markers = {each: each.stat().st_size for each in map(Path, listing.withheld) if each.is_file() and was_returned(each)}
+            files, sizes = files.union(markers), sizes | markers
             beside = {path.parent for path in missed}.union(missed)
             for narrower in ({file for file in files if file.parent in beside}, files.intersection(missed)):
                 if len(files) > _PROJECT_FILES or sum(map(sizes.__getitem__, files)) > _PROJECT_BYTES:
@@ -86,7 +88,7 @@ class Inputs:
             targets = {each: cwd / each.resolve().relative_to(cwd.resolve()) for each in links if each.is_dir()}
             self._links = {link: target for link, target in targets.items() if target in self._added and link.parent in self._added}
             self._add_names({each.path for each in misses if each.is_listed} - self._added - self._linked())
-        return self._added | self._linked() | self._listed
+        return self._added | self._linked() | self._listed.intersection(each.path for each in misses if each.is_listed)
 
     def _add_names(self, listed: set[Path]) -> None:
         """A call that has entered an unsent folder probably walks all of it."""
@@ -139,10 +141,14 @@ class Inputs:
         def place_of(path: Path) -> str:
             return (MIRROR / path.relative_to(base)).as_posix()
 
-        links = {file.relative_to(root).as_posix(): place_of(file) for root in code - {cwd} for file in files if file.is_relative_to(root)}
-        roots = {path for path in (*folders, *named) if path != path.parent}
+        searched = [Path(os.path.abspath(each)) for each in sys.path]
+        placed = [root for root in dict.fromkeys([*searched, *sorted(code)]) if root == cwd or (root in code and base in root.parents)]
+        links = {
+            file.relative_to(root).as_posix(): place_of(file) for root in code - {*placed} for file in files if file.is_relative_to(root)
+        }
+        roots = {path for path in (*folders, *placed, *named) if path != path.parent}
         outermost = [(str(path), place_of(path)) for path in sorted(roots) if roots.isdisjoint(path.parents)]
-        translates = bool(self._files or self._outputs or self._added)
+        translates = bool(self._files or self._outputs or self._added or self._listed)
         beside = place_of(script) if script.is_relative_to(base) else _SCRIPT_FOLDER
         made = [*self._folders_for_outputs(named), *filter(Path.is_dir, self._added), *_project_folders(cwd, may_repeat)]
         listed = {*(each for each in (cwd, *(file.parent for file in files)) if each.is_relative_to(cwd)), *made} if translates else set()
@@ -152,8 +158,10 @@ class Inputs:
         self.names = sorted({*made, *stand_ins})
         names = sorted({Path(os.path.relpath(folder, cwd)).as_posix() for folder in made})
         layout = Layout(place_of(cwd), outermost, translates, f"{beside}/{os.path.basename(main or '-')}", self._outputs, names)
-        is_searched = cwd in code or any(os.path.abspath(each) == str(cwd) for each in sys.path)
-        modules = [path for path, file in own_files.items() if file == cwd / path] if is_searched else None
+        modules = [
+            (Path(os.path.relpath(root, cwd)).as_posix(), [path for path, file in own_files.items() if file == root / path])
+            for root in placed
+        ]
         layout = layout._replace(
             start=os.path.relpath(earlier[0] if earlier else cwd, cwd).replace(os.sep, "/"), modules=modules, umask=_umask()
         )

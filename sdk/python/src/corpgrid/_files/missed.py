@@ -5,6 +5,7 @@ import glob
 import itertools
 import json
 import os
+import re
 import subprocess
 import sys
 import time
@@ -148,6 +149,12 @@ class MissedFiles:
                 start = literal_start(pattern)
                 folder = self._path_of(start)
                 allowed = [each for each in (home or cwd, self._script.parent, cwd if is_absolute else cwd.parent) if each != each.parent]
+                if folder in cwd.parents[1:-1] and start != pattern:  # The sandbox has these folders, but only with the project in them.
+                    pattern, count = (
+                        os.path.join(glob.escape(str(folder)), pattern[len(start) + 1 :].split("/")[0].replace("**", "*")),
+                        None,
+                    )
+                    allowed = [folder]
                 if not any(map(folder.is_relative_to, allowed)) or not self._disk.find(folder):
                     continue
                 if start != pattern:
@@ -156,7 +163,11 @@ class MissedFiles:
                 # Another process may have sent the files of a detached map.
                 for path in found if count is None or len(found) > count else ():
                     is_listed = has_wildcard(pattern)
-                    is_known = (path in self._origin.sent and not is_absolute) or (is_listed and path in self._origin.stand_ins)
+                    is_known = (
+                        (path in self._origin.sent and not is_absolute)
+                        or path in cwd.parents
+                        or (is_listed and path in self._origin.stand_ins)
+                    )
                     if not is_known and self._is_missed(path, sent_at, is_own):
                         yield Miss(path, "absolute" if is_absolute else "relative", self._disk.is_private(path), is_listed)
 
@@ -198,8 +209,7 @@ class MissedFiles:
         moved = [name for name in strays if os.path.isabs(name) and Path(name).is_relative_to(cwd) and not origin.translates]
         if self._add is not None and (misses or moved):
             added = self._add([*misses, *[Miss(cwd, "absolute", False)] * bool(moved)])
-            new = [each for each in misses if each.path in added and not (each.path in origin.sent and origin.translates)]
-            if (moved and added) or any(each.path not in origin.stand_ins for each in new):
+            if (moved and added) or any(each.path in added and not (each.path in origin.sent and origin.translates) for each in misses):
                 self._note_loss(misses)
                 return REPEAT
         # If a call has created a file that this machine has, its delivery decides.
@@ -219,7 +229,7 @@ class MissedFiles:
 
     def _error_for(self, misses: list[Miss]) -> GridError:
         names = {miss: Path(os.path.relpath(miss.path, self._options.cwd)).as_posix() for miss in misses}
-        public = [name for miss, name in names.items() if not miss.is_private]
+        public = [re.sub(r"(?<![^/])\.git/.*", ".git", name) for miss, name in names.items() if not miss.is_private]
         # A pattern or a folder leaves out files that are hidden or look secret.
         advised = sorted(set(public) if len(public) <= _MAX_ADVISED else set(map(_pattern_for, public)))
         listed = json.dumps(advised, ensure_ascii=not "".join(advised).isprintable())

@@ -64,7 +64,7 @@ class MissFinder:
         present = {each["subject"] for each in record["observations"] if each["kind"] == "present"}
         uses_git = any(each["kind"] == "started" and each["subject"].rpartition("/")[2] == "git" for each in record["observations"])
         folders = [each["subject"] for each in record["observations"] if each["kind"] == "made"]
-        made = tuple(f"{folder}/" for folder in folders if not self._holds_project(folder))
+        made = tuple(f"{folder}/" for folder in folders if not self._is_of_worker(folder))
         listed = {each["subject"] for each in record["observations"] if each["kind"] == "listed"}
         misses: list[Miss] = []
         for each in record["observations"]:
@@ -87,9 +87,9 @@ class MissFinder:
                         misses.append(miss._replace(is_private=self._disk.is_private(miss.path)))
         return misses
 
-    def _holds_project(self, subject: str) -> bool:
-        """The worker itself makes its working directory if no file was sent there."""
-        return any(self._origin.project.is_relative_to(miss.path) for miss in self._candidates(subject))
+    def _is_of_worker(self, subject: str) -> bool:
+        """The worker itself makes its working directory if no file was sent there, and the folders of which only the names were sent."""
+        return any(self._origin.project.is_relative_to(miss.path) or miss.path in self._origin.sent for miss in self._candidates(subject))
 
     def _candidates(self, subject: str) -> Iterator[Miss]:
         # The home of a sandbox is also its /tmp.

@@ -67,7 +67,7 @@ class Top:
     def is_data(self, name: str, value: object) -> bool:
         """Whether workers take the client's value of an unchanged global, because their run of the top may give another, as a clock does.
 
-        They keep their own devices, what they import from the user's modules, and the objects that are large or that a library holds.
+        They keep their own devices and generators, what they import from the user's modules, and objects that are large or shared.
         """
         known = self.script.baseline.get((name,))
         is_code = isinstance(value, type | types.ModuleType) or (callable(value) and hasattr(value, "__qualname__"))
@@ -82,9 +82,9 @@ class Top:
             namespace = vars(self.script.module)
             sources = sources_of(name, self.source.text, lambda each: not issubclass(type(namespace.get(each)), types.ModuleType))
             has_device = any(_is_device(each[1:] if each[0] == "'" else namespace.get(each)) for each in sources)
-            return (
-                name in self._unshared and not has_device and (self._deep.get(name) or Fingerprint(namespace[name], True)).size < _MAX_COPY
-            )
+            if has_device or name not in self._unshared or str(type(namespace[name]).__module__).startswith(("random", "numpy.random")):
+                return False
+            return (self._deep.get(name) or Fingerprint(namespace[name], is_deep=True)).size < _MAX_COPY
         return self.sendable[name]
 
     def decides_device(self, name: str) -> bool:
@@ -92,11 +92,11 @@ class Top:
         devices = [each for each, value in list(vars(self.script.module).items()) if _is_device(value)]
         return any(name in sources_of(each, self.source.text, lambda _: False) for each in devices)
 
-    def has_secret_source(self, name: str) -> bool:
-        """Whether the top computes it from a secret, which may no longer look like one."""
+    def is_bound_to_client(self, name: str) -> bool:
+        """Whether the top computes it from a secret, which may no longer look like one, or from the addresses of objects."""
         namespace = vars(self.script.module)
         sources = sources_of(name, self.source.text, lambda each: not issubclass(type(namespace.get(each)), types.ModuleType))
-        return any(map(is_secret_source, sources))
+        return any(map(is_secret_source, sources)) or ("id" in sources and "id" not in namespace)
 
     def at_guard(self, record: Imported) -> Imported:
         """The record of a module, with the changes that the top has made."""

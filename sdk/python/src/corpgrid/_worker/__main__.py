@@ -12,7 +12,7 @@ import sys
 from pathlib import Path
 
 from . import history, script, script_state
-from .background import watch_thread_pools
+from .background import watch_executors
 from .calls import Runner, Shard
 from .files import WorkFolder
 from .messages import CALLS_VARIABLE, INITIALIZER_FILE, RESTART_ITEM, SETUP_FILE, TIMES_FILE, Setup
@@ -53,7 +53,7 @@ def main(result_limit: str, results: str) -> None:
     processes, top = Processes(), os.getcwd()
     folder = WorkFolder(setup.layout)
     script.install(setup.top, folder.script)
-    watch_thread_pools()
+    watch_executors()
     unfinished = processes.fork(output)
     # The sandbox recognizes the listing of an import only if this process has made the folder's finder.
     for name in (top, os.getcwd()):

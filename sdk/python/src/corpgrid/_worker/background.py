@@ -17,8 +17,10 @@ from .processes import Process, is_fed, is_server, is_working, left_processes, o
 from .withheld import is_own_caller, is_own_name
 
 _SECONDS = 10
+_POOL_THREAD = "(_handle_results)"
+"""Its last argument has the unfinished tasks."""
 _tasks: set[concurrent.futures.Future[Any]] = set()
-"""The unfinished ones that the program has given to its thread pools."""
+"""The unfinished ones that the program has given to its executors."""
 STARTS = ("os.system", "subprocess.Popen", "os.fork", "os.forkpty", "os.posix_spawn")
 has_started = False
 """An audit event of `STARTS` has occurred since the last call's end."""
@@ -26,18 +28,39 @@ _servers: dict[int, Process] = {}
 """The processes that earlier calls, the initializer or the top have left."""
 
 
-def watch_thread_pools() -> None:
-    submit: Any = concurrent.futures.ThreadPoolExecutor.submit
+def watch_executors() -> None:
+    initialize: Any = concurrent.futures.Future.__init__
 
-    @functools.wraps(submit)
-    def watched(*args: Any, **kwargs: Any) -> Any:
-        future: concurrent.futures.Future[Any] = submit(*args, **kwargs)
-        if is_own_caller("concurrent"):
+    @functools.wraps(initialize)
+    def watched(future: concurrent.futures.Future[Any]) -> None:
+        initialize(future)
+        if sys._getframe(1).f_code.co_name == "submit" and is_own_caller("concurrent"):
             _tasks.add(future)
             future.add_done_callback(_tasks.discard)
-        return future
 
-    concurrent.futures.ThreadPoolExecutor.submit = watched  # type: ignore[method-assign]
+    concurrent.futures.Future.__init__ = watched  # type: ignore[method-assign, assignment]
+
+
+def _is_own(thread: threading.Thread) -> bool:
+    code = getattr(thread, "_target", None) or getattr(thread, "function", type(thread))
+    return is_own_name(getattr(code, "__module__", None) or "builtins")
+
+
+def _is_idle(thread: threading.Thread) -> bool:
+    """Whether it waits for a queue, an event or a condition, or serves a pool of multiprocessing that has no tasks."""
+    if thread.name.endswith(_POOL_THREAD):
+        return not vars(thread).get("_args", [None])[-1]
+    frame = sys._current_frames().get(thread.ident or 0)
+    is_waiting = frame is not None and frame.f_code is threading.Condition.wait.__code__
+    return frame is None or (is_waiting and frame.f_locals.get("waiter") in frame.f_locals["self"]._waiters)
+
+
+def _await_threads(threads: Collection[threading.Thread]) -> None:
+    end, pause = time.monotonic() + _SECONDS, 0.0005
+    while busy := next((each for each in threads if each.is_alive() and not _is_idle(each)), None):
+        if time.monotonic() > end:
+            raise _outlives(f"The thread {busy.name}", "Wait for its work in the call.")
+        time.sleep(pause := min(2 * pause, 0.05))
 
 
 def _dropped_processes() -> list[Any]:
@@ -84,15 +107,18 @@ def awaiting_background() -> Iterator[None]:
     threads, tasks, processes = threading.enumerate(), _tasks.copy(), _dropped_processes()
     if has_started:
         _servers.update(left_processes())
+    # A thread that waits before the call may get work from it. One that never waits, as for a heartbeat, is left alone.
+    idle = [each for each in threads[1:] if _is_own(each) and _is_idle(each)]
     yield
-    for thread in set(threading.enumerate()).difference(threads):
-        code = getattr(thread, "_target", None) or getattr(thread, "function", type(thread))
-        if not thread.daemon and is_own_name(getattr(code, "__module__", None) or "builtins"):
+    if (now := threading.enumerate())[1:]:
+        _await_threads([*idle, *(each for each in now if each.name.endswith(_POOL_THREAD))])
+    for thread in set(now).difference(threads):
+        if not thread.daemon and _is_own(thread):
             thread.join(_SECONDS)
             if thread.is_alive():
                 raise _outlives(f"The thread {thread.name}", "Join it in the call, or start it with daemon=True.")
     if _tasks and concurrent.futures.wait(_tasks - tasks, _SECONDS).not_done:
-        raise _outlives("A task of a thread pool", "Wait for its result in the call.")
+        raise _outlives("A task of an executor", "Wait for its result in the call.")
     for process in set(_dropped_processes()).difference(processes):
         try:
             process.wait(_SECONDS)

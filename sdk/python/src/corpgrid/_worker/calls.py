@@ -163,7 +163,7 @@ class Runner:
                 printed = []
                 raise OversizeError
             if scans or self._folder.patterns:
-                outputs = self._folder.take_outputs(max(0, room), is_whole=scans)
+                outputs = self._folder.take_outputs(max(0, room), scans, payload)
                 self._scan_seconds = time.perf_counter() - start
         except OversizeError:
             outcome, payload = Outcome.TOO_LARGE, b""
@@ -245,6 +245,8 @@ class Runner:
             return self._last[1]
         self._last = None
         function = load(pickled, files, results)
+        if type(function) is types.BuiltinFunctionType and function.__module__ == os.name:
+            function = getattr(os, function.__name__, function)  # Its pickle names the original of a watched one.
         # Only to save time: a second copy of such a function could not be told from the first.
         if not results and type(function) is types.FunctionType and "<" in function.__qualname__ and _has_no_state(function):
             self._last = pickled, function

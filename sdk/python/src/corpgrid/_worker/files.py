@@ -28,7 +28,7 @@ from .encode import OversizeError
 from .messages import CONTINUED, Layout, Search
 from .patterns import found_by, has_wildcard, is_cache, literal_start, matches
 from .scan import FOLDER, Version, exists_unrecorded, mode_of, mount_points, scan, unrecorded
-from .system import descriptors_of, make_stand_in, remove_unless_open
+from .system import STAND_IN_MODE, descriptors_of, make_stand_in, remove_unless_open
 from .withheld import is_own_caller
 
 _MAX_STRAYS = 20
@@ -122,13 +122,13 @@ class WorkFolder:
         for name, target in layout.links:
             with contextlib.suppress(OSError):  # A call that needs it then misses its files.
                 os.symlink(target, os.path.join(self._cwd, name), target_is_directory=True)
-        if layout.modules is not None:
-            _import_own_modules(layout.modules, self._cwd)
-        self._stand_ins: set[str] = set()
+        for folder, modules in reversed(layout.modules):
+            _import_own_modules(modules, os.path.normpath(os.path.join(self._cwd, folder)))
+        self._stand_ins: dict[str, Version] = {}
         for name, *details in layout.stand_ins:
             with contextlib.suppress(FileExistsError):
                 make_stand_in(path := os.path.normpath(os.path.join(self._cwd, name)), *details)
-                self._stand_ins.add(path)
+                self._stand_ins.update(scan(path))
         paths.roots[:] = [(client, os.path.normpath(os.path.join(self._top, place))) for client, place in layout.roots]
         paths.translates = layout.translates
         self._home = _own_home()
@@ -265,7 +265,7 @@ class WorkFolder:
 
     def _open_stand_in(self, path: str, flags: int) -> None:
         if flags & os.O_TRUNC and sys.platform != "win32":
-            self._stand_ins.remove(path)
+            del self._stand_ins[path]
             os.chmod(path, mode := 0o666 & ~self._umask)
             self._known[path] = *self._known[path][:2], stat.S_IFREG | mode
         elif not flags & os.O_EXCL:
@@ -299,8 +299,10 @@ class WorkFolder:
             if is_new and not os.access(os.path.dirname(path), os.F_OK):
                 self._searches[glob.escape(self._name_of(os.path.dirname(os.path.normpath(given))))] = None
 
-    def take_outputs(self, limit: int, is_whole: bool) -> tuple[dict[str, bytes], dict[str, bytes], list[str], dict[str, tuple[int, int]]]:
-        """The payload of `Outcome.FILES`. Without `is_whole`, it looks only for `outputs`.
+    def take_outputs(
+        self, limit: int, is_whole: bool, result: bytes | bytearray
+    ) -> tuple[dict[str, bytes], dict[str, bytes], list[str], dict[str, tuple[int, int]]]:
+        """The payload of `Outcome.FILES`. Without `is_whole`, it looks only for `outputs`. A cache counts if the `result` names it.
 
         Removes the new ones, so that what a call finds does not depend on the calls that its worker ran before.
         """
@@ -319,7 +321,15 @@ class WorkFolder:
             self._strays += [self._name_of(path) for path in gone if not self._is_cache(path)]
             self._strays += [path for path in self._private if os.path.isfile(path)]
         changed = {path: version for path, version in now.items() if self._known.get(path) != version}
-        found = {path for path in changed if not path.endswith(os.sep) and self._is_output(path)}
+        found = {path for path in changed if not path.endswith(os.sep) and self._is_output(path, result)}
+        if self._stand_ins:  # The call has moved or touched these, without having their content.
+            used: dict[object, str] = {path: path for path in self._stand_ins}
+            used |= {version: path for path, version in self._stand_ins.items()}
+            unread = {
+                path: sent for path in changed if changed[path][2] == STAND_IN_MODE and (sent := used.get(path) or used.get(changed[path]))
+            }
+            self._exclusive += [glob.escape(self._name_of(path)) for path in unread.values()]
+            found -= unread.keys()
         folders = {path for path in changed if path.endswith(os.sep) and self._is_output_folder(path)}
         details = self._details_of({path: changed[path] for path in found | folders})
         modes = self._take_modes() if is_whole else {}
@@ -382,13 +392,13 @@ class WorkFolder:
         # A path of another length would damage a binary format.
         return data if b"\0" in data or data.startswith((b"\x80", b"%PDF")) else paths.client_text(data)
 
-    def _is_output(self, path: str) -> bool:
+    def _is_output(self, path: str, result: bytes | bytearray) -> bool:
         name = self._name_of(path)
         if not (os.path.isfile(path) or os.path.islink(path)):
             return False
         if self.patterns is not None:
             return any(matches(pattern, name) for pattern in self.patterns)
-        if self._is_cache(path):
+        if self._is_cache(path) and not ("/" in name and os.fsencode(name) in result):
             return False
         if is_stray := os.path.isabs(name) or name.startswith("../"):
             self._strays.append(name)
@@ -410,7 +420,7 @@ class WorkFolder:
 
         def counted(search: Search, pattern: str) -> Search:
             found = [*found_by(pattern, search.has_hidden)]
-            return search._replace(matches=len(found if has_wildcard(search.pattern) else {*found} - self._stand_ins))
+            return search._replace(matches=len(found if has_wildcard(search.pattern) else {*found} - self._stand_ins.keys()))
 
         whole = [(each, os.path.join(glob.escape(self._cwd), each.pattern)) for each in searches]
         return [counted(each, pattern) if counts else each for each, pattern in whole if not os.path.isdir(pattern)]
@@ -521,9 +531,13 @@ class WorkFolder:
             check = getattr(owner, name)
 
             @functools.wraps(check)
-            def watched(path: Any, **options: Any) -> Any:
-                found = check(path, **options)
-                if not found and is_own_caller() and not os.path.lexists(path):
+            def watched(path: Any, *args: Any, **options: Any) -> Any:
+                found = check(path, *args, **options)
+                if (
+                    not found
+                    and is_own_caller()
+                    and (not os.path.lexists(path) or (owner is os and os.path.abspath(path) in self._stand_ins))
+                ):
                     with contextlib.suppress(TypeError, ValueError):
                         self._note_missing(os.fsdecode(path))
                 return found
@@ -534,6 +548,10 @@ class WorkFolder:
                 watched.__module__ = owner.__name__
             setattr(owner, name, watched)
 
+        supporting = [each for each in (os.supports_dir_fd, os.supports_effective_ids, os.supports_follow_symlinks) if os.access in each]
+        watch(os, "access")
+        for each in supporting:
+            each.add(os.access)
         for owner, names in ((os.path, ("exists", "isfile", "isdir")), (pathlib.Path, ("exists", "is_file", "is_dir"))):
             for name in names:
                 watch(owner, name)

@@ -16,7 +16,7 @@ from collections.abc import Callable, Collection, Iterator
 from typing import Any
 
 from .._errors import NotReproducibleError
-from .messages import NEW_POOL
+from .messages import NEW_POOL, NO_CACHE
 from .module_values import ATOMS, is_user_class, is_user_file, namespace_of, part_of, variables_of
 from .objects import is_own_module
 from .script import namespace
@@ -28,6 +28,7 @@ _MAX_PARTS = 10_000
 _MAX_ARRAY_BYTES = 2**18
 _checks: dict[str, Callable[[], bool]] = {}
 """By dotted name, until the variable has changed: whether it is as at first."""
+_reads: dict[str, Callable[[], Any]] = {}
 _advanced: list[str] = []
 _modules: set[str] = set()
 _unreported: list[str] = []
@@ -87,9 +88,20 @@ def _watch(name: str, read: Callable[[], Any]) -> None:
         del _checks[each]
     with contextlib.suppress(Exception):  # The classes of the program may override anything.
         if not issubclass(type(value := read()), _CODE):
-            _checks[name] = _check_of(read)
             attributes = namespace_of(value) if _is_plain(value) else {}
-            _checks.update({f"{name}.{each}": _check_of(functools.partial(attributes.get, each)) for each in attributes})
+            reads = {name: read}
+            reads.update({f"{name}.{each}": functools.partial(attributes.get, each) for each in attributes})
+            _reads.update(reads)
+            _checks.update(zip(reads, map(_check_of, reads.values()), strict=True))
+
+
+def _has_generator(name: str) -> bool:
+    with contextlib.suppress(Exception):
+        value = _reads.pop(name)()
+        parts = namespace_of(value) if _is_plain(value) else value
+        found = [value, *itertools.islice(parts.values() if isinstance(parts, dict) else (), 100)]
+        return any(type(each).__name__ != "ndarray" and _state_of(each) is not None for each in found)
+    return False
 
 
 def _has_changed(name: str) -> bool:
@@ -143,7 +155,7 @@ def take_advanced() -> list[str]:
     for name in (new := [*filter(_has_changed, _checks)]):
         del _checks[name]
     _advanced.extend(new)
-    new, _unreported[:] = [*_unreported, *new], []
+    new, _unreported[:] = [*_unreported, *(name + NO_CACHE * _has_generator(name) for name in new)], []
     return new
 
 
@@ -171,7 +183,7 @@ def _names_in(function: object) -> set[str]:
 def check_unused(lost: Collection[str], fix: str, function: object) -> None:
     """After a call. `lost` is what calls had advanced in the workers that this one replaces."""
     named = _names_in(function)
-    for name in sorted(lost):
+    for name in sorted(each.removesuffix(NO_CACHE) for each in lost):
         if name.rpartition(".")[2] in named or name in _advanced or _has_changed(name):
             message = f"The call uses {name}, which earlier calls had changed on a worker that was replaced because it lacked something."
             raise NotReproducibleError("NOT_SENT", message, fix=fix)

@@ -73,6 +73,8 @@ CALLS_VARIABLE = "GRID_CALLS_PER_WORKER"
 """The executor's `max_tasks_per_child`."""
 CLIENT_PATHS_VARIABLE = "GRID_CLIENT_PATHS"
 """Has `Layout.mounts` for the agent (contract/jobs/client-paths.ts)."""
+NO_CACHE = "!"
+"""Follows the name of an advanced variable that holds a generator, whose use changes it."""
 NEW_POOL = ""
 """Among the advanced variables of a report: the program has changed something, so the earlier ones no longer count."""
 RESTART_STATUS = 75
@@ -164,8 +166,8 @@ class Layout(NamedTuple):
     """To be created. Like `outputs` and `start`, they are relative to `cwd`."""
     start: str = "."
     """Where the top of the script runs."""
-    modules: Sequence[str] | None = None
-    """The user's modules and their data that belong into `cwd`. None if the program imports only from other folders."""
+    modules: Sequence[tuple[str, Sequence[str]]] = ()
+    """The folders from which the program imports, each with the modules and their data that belong into it."""
     umask: int = 0o022
     links: Sequence[tuple[str, str]] = ()
     """To folders of the project, with their targets."""

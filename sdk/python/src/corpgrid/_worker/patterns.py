@@ -4,6 +4,7 @@ import glob
 import itertools
 import os
 import re
+import stat
 from collections.abc import Iterator
 from fnmatch import fnmatchcase
 from pathlib import Path
@@ -29,7 +30,7 @@ def is_cache(folder: str, name: str) -> bool:
 
 def _ignores_all(file: str) -> bool:
     """As the .gitignore that `joblib.Memory` writes above its cache."""
-    return os.access(file, os.R_OK) and os.path.isfile(file) and Path(file).read_bytes().split()[-1:] == [b"*"]
+    return os.path.isfile(file) and bool(os.stat(file).st_mode & stat.S_IRUSR) and Path(file).read_bytes().split()[-1:] == [b"*"]
 
 
 def found_by(pattern: str, has_hidden: bool = False) -> Iterator[str]:

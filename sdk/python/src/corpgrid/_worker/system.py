@@ -11,6 +11,7 @@ import time
 from collections.abc import Collection, Iterator
 from typing import IO
 
+STAND_IN_MODE = stat.S_IFREG | stat.S_IWUSR
 TIMEOUT_STATUS = 0x102
 """Windows' STATUS_TIMEOUT, with which a worker ends there when a call exceeds its time limit."""
 
@@ -85,7 +86,7 @@ def make_stand_in(path: str, size: int, modified: int) -> None:
     with open(path, "xb") as file:
         file.truncate(size)
     os.utime(path, ns=(modified, modified))
-    os.chmod(path, stat.S_IWUSR)
+    os.chmod(path, stat.S_IMODE(STAND_IN_MODE))
     if sys.platform == "win32":
         import _winapi
 
