@@ -69,6 +69,6 @@ export interface UsageTotalsMethods {
   /** Deletes the work of devices on the days that start before this time. */
   pruneDeviceWork(before: number): Promise<void>;
   prices(): Promise<Prices | null>;
-  /** Of stored prices it replaces only the `changed` fields, by default all. */
+  /** Of stored prices it replaces only the `changed` fields, by default all. A change that leaves no price above 0 deletes them. */
   setPrices(prices: Prices | null, changed?: readonly string[]): Promise<void>;
 }

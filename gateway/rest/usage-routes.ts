@@ -38,10 +38,7 @@ export function usageRoutes(serve: Serve, { tenants, services, usageLog, current
 
   serve('PATCH /api/usage/prices', async ({ body }) => {
     await services.store.setPrices(Prices.parse({ currency: 'USD', ...body }), Object.keys(body));
-    const prices = await services.store.prices();
-    if (Object.values(prices ?? {}).some((price) => Number(price) > 0)) return { prices };
-    await services.store.setPrices(null);
-    return { prices: null };
+    return { prices: await services.store.prices() };
   });
 
   serve('DELETE /api/usage/prices', async () => {

@@ -53,6 +53,7 @@ export function usageTotalsMethods(db: Database): UsageTotalsMethods {
         insert into usage_prices (id, prices) values (1, ${JSON.stringify(prices)}::jsonb)
         on conflict (id) do update set prices = usage_prices.prices || ${JSON.stringify(prices, changed && [...changed])}::jsonb
       `.execute(db);
+      if (changed) await sql`delete from usage_prices where not jsonb_path_exists(prices, '$.* ? (@ > 0)')`.execute(db);
     },
   };
 }

@@ -2,12 +2,10 @@ import { createHash, randomBytes, randomUUID } from 'node:crypto';
 import { readFile, rm, writeFile } from 'node:fs/promises';
 import path from 'node:path';
 
-import { CreateBucketCommand } from '@aws-sdk/client-s3';
 import type { Browser, Page } from 'playwright-core';
 import { afterAll, afterEach, beforeAll, describe, expect, it } from 'vitest';
 
 import { ensureUiBuilt } from '#bin/launcher/build-ui.ts';
-import { createS3Client } from '#runtime/objects/s3-client.ts';
 import { objectFile } from '#runtime/objects/disk-reader.ts';
 import { followJob } from '#sdk/client/follow-job.ts';
 import { packDefinition } from '#sdk/client/pack-job.ts';
@@ -16,7 +14,7 @@ import { findBrowser, lanUrlOf, startBrowser, visit, type Visit } from '#tests/s
 import { startGrid, type Grid } from '#tests/support/grid.ts';
 import { seededBytes } from '#tests/support/seeded-bytes.ts';
 import { folderWith, type Files } from '#tests/support/packed-jobs.ts';
-import { startS3 } from '#tests/support/s3-server.ts';
+import { startGarage } from '#tests/support/garage-server.ts';
 
 import { checkView } from './check-view.ts';
 import { addFiles, downloadResults, unfold } from './job-steps.ts';
@@ -448,7 +446,7 @@ describe.skipIf(findBrowser() === null)('the job pages', () => {
   });
 
   it('upload and download with an S3 store', async () => {
-    const s3 = await startS3();
+    const s3 = await startGarage();
     const { endpoint, region, bucket, accessKeyId, secretAccessKey } = s3.settings;
     const environment = {
       S3_ENDPOINT: endpoint,
@@ -459,8 +457,6 @@ describe.skipIf(findBrowser() === null)('the job pages', () => {
     };
     let other: Grid | undefined;
     try {
-      const admin = createS3Client(s3.settings, 30_000);
-      await admin.send(new CreateBucketCommand({ Bucket: bucket })).finally(() => admin.destroy());
       other = await startGrid({ ui: true, environment });
       await other.startAgent('grace');
       const page = await go('/jobs/new', { url: other.url, key: other.adminKey });

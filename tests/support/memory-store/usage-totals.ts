@@ -142,7 +142,9 @@ export function usageTotalsMethods(connection: Connection, tables: Tables): Usag
     prices: () => connection.read('prices', () => settings.prices && { ...settings.prices }),
     setPrices(prices, changed) {
       const kept = Object.entries(settings.prices ?? {}).filter(([field]) => changed?.includes(field) === false);
-      return change('setPrices', { prices: prices && { ...prices, ...Object.fromEntries(kept) } });
+      const after = prices && { ...prices, ...Object.fromEntries(kept) };
+      const isFree = changed !== undefined && !Object.values(after ?? {}).some((price) => Number(price) > 0);
+      return change('setPrices', { prices: isFree ? null : after });
     },
   };
 }
