@@ -41,7 +41,11 @@ export const ScheduleChange = NewSchedule.pick({ cron: true })
     jobs: NewSchedule.shape.jobs.describe('replace its jobs; the schedule then acts for the caller’s key'),
     replaces: z.string().describe('the id of the only job that `jobs` replace; CONFLICT if someone has replaced it meanwhile'),
   })
-  .partial();
+  .partial()
+  .refine(({ jobs, replaces }) => jobs !== undefined || replaces === undefined, {
+    path: ['jobs'],
+    error: 'is missing, although `replaces` is given',
+  });
 export type ScheduleChange = z.output<typeof ScheduleChange>;
 
 /** Times are milliseconds since 1970. */

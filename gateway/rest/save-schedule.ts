@@ -18,14 +18,14 @@ import type { ScheduleRow, ScheduleStep } from '#store/schedules/schedules.ts';
 interface Order extends NewSchedule, Pick<ScheduleRow, 'id' | 'tenant' | 'name'> {
   /** The revision from which the order was derived. */
   readonly basedOn?: number;
-  /** Some of the jobs are those of another person. */
+  /** The jobs keep commands or files that a submitter wrote. */
   readonly isBySubmitter?: boolean;
 }
 
 /** Checks a schedule as a submission of its jobs would be checked, and stores it. @throws GridError also BAD_REQUEST, CONFLICT */
 export async function saveSchedule(services: Services, order: Order, by: Principal, at: number): Promise<ScheduleRow> {
   const { store } = services;
-  const { jobs, replace, basedOn, isBySubmitter, ...settings } = order;
+  const { jobs, replace: _replace, basedOn, isBySubmitter, ...settings } = order;
   // No later run does the work of a dropped one if each works on its own day.
   const missed = order.missed ?? (order.overlap !== 'skip' && jobs.some(({ spec }) => usesDate(spec)) ? 'all' : 'once');
   const overlap = order.overlap ?? (missed === 'all' ? 'wait' : 'skip');
@@ -35,7 +35,10 @@ export async function saveSchedule(services: Services, order: Order, by: Princip
   if (basedOn !== undefined && basedOn !== old?.revision) throw busy(name);
   const before = { cron: basedOn === undefined ? undefined : old?.cron, timeZone: 'UTC' };
   const { cron, timeZone, first } = checkTimes({ ...order, missed, overlap }, before, at);
-  const steps = await checkSteps(services, order, by, at, (old && (await store.scheduleSteps(old))) ?? []);
+  const stored = (old && (await store.scheduleSteps(old))) ?? [];
+  // Jobs with the stored ids are a repetition of the request that created them.
+  const replace = order.replace || (stored.length === jobs.length && jobs.every(({ id }, n) => id === stored[n]?.id));
+  const steps = await checkSteps(services, order, by, at, stored);
   let found = await store.findApiKey(by.keyId);
   // A session from a sign-in link stands for the key that asked for the link, so that the schedule outlasts the session.
   while (found?.session === true && found.issuedBy !== undefined) found = await store.findApiKey(found.issuedBy);
@@ -92,7 +95,8 @@ export async function replaceJobs(
       : { id: step.id, spec: withStepIds(step.spec, idOf), notify: [{ to: `job:${step.id}`, on: 'end' as const }] },
   );
   const timeZone = change.timeZone ?? CRON_ZONE.exec(cron)?.[1] ?? old.timeZone;
-  const isBySubmitter = others.length > 0 && (old.key.isBySubmitter ?? (await services.store.findApiKey(old.key.id))?.role !== 'admin');
+  const isBySubmitter =
+    replaces !== undefined && (old.key.isBySubmitter ?? (await services.store.findApiKey(old.key.id))?.role !== 'admin');
   const settings = { id, tenant, name, cron, timeZone, missed, overlap, keep: keep ?? undefined, basedOn: old.revision, isBySubmitter };
   return saveSchedule(services, { ...settings, replace: true, jobs: replaces === undefined ? given : jobs }, by, at);
 }

@@ -29,8 +29,8 @@ export interface Reading {
   readonly onLoss: (loss: string) => void;
   /** Whether a text with this header may be read as a table, although no file name says that it is one. */
   readonly acceptsHeader: (names: readonly string[]) => boolean;
-  /** Whether these labels of a text's numbers may name columns. */
-  readonly acceptsLabels: (names: readonly string[]) => boolean;
+  /** The columns for the labels of a text's numbers. Null if they name none. */
+  readonly columnsOfLabels: (labels: readonly string[]) => readonly string[] | null;
 }
 
 const damaged = (reason: string): ResultRecord => new Map([[DAMAGE_FIELD, reason]]);
@@ -170,19 +170,25 @@ function isSentence(cells: readonly string[]): boolean {
   return cells.slice(1).every((cell) => /^ +\S/.test(cell)) && !cells.some((cell) => isQuantity(cell.trim()));
 }
 
+/** A sentence with as many cells as the header is a row, such as `Bo, n/a`, unless it starts like this. */
+const STATUS_WORD = /^(all )?(done|finished|completed?|warning|note)\b/i;
+
 /** Names as a program writes them, such as `n,loss`. */
 const PLAIN_HEADER = /^\p{L}[\p{L}\p{N}_.()%/-]*([,;\t]\p{L}[\p{L}\p{N}_.()%/-]*)+$/u;
 
 /** If the text has a plain header, the table without the messages before it, and the labelled numbers around it. */
 function printedTable(text: string): { table: string; fields: ReadonlyMap<string, string> } {
   const all = text.split('\n');
-  const isLabelled = (line: string): boolean => /[:=]/.test(line) && labelledNumbers(line) !== null;
-  const { labelled = [], lines = [] } = Object.groupBy(all, (line) => (isLabelled(line) ? 'labelled' : 'lines'));
-  const at = lines.findIndex((line) => !isSentence(line.split(/[,;\t]/)));
-  const [header = '', ...rows] = lines.slice(at);
+  const hasLabel = (line: string): boolean => /[:=]/.test(line) && labelledNumbers(line) !== null;
+  const cellsOf = (line: string): string[] => line.split(/[,;\t]/);
+  const at = all.findIndex((line) => !hasLabel(line) && !isSentence(cellsOf(line)));
+  const header = all[at] ?? '';
+  // `lr=1,25` is a row if the header has two cells.
+  const isRow = (line: string, n: number): boolean => n > at && !/[:=,;] /.test(line) && cellsOf(line).length === cellsOf(header).length;
+  const labelled = all.filter((line, n) => hasLabel(line) && !isRow(line, n));
+  const rows = all.filter((line, n) => n > at && (!hasLabel(line) || isRow(line, n)));
   // A line with a label could be a part of a quoted cell.
-  const isTable =
-    PLAIN_HEADER.test(header) && (rows[0] ?? '').split(/[,;\t]/).some(isQuantity) && !(labelled.length > 0 && text.includes('"'));
+  const isTable = PLAIN_HEADER.test(header) && cellsOf(rows[0] ?? '').some(isQuantity) && !(labelled.length > 0 && text.includes('"'));
   if (!isTable) return { table: text, fields: new Map() };
   return { table: [header, ...rows.filter((row) => row !== header)].join('\n'), fields: labelledFields(labelled) };
 }
@@ -238,7 +244,8 @@ function csvRecords(whole: string, acceptsHeader: Reading['acceptsHeader'] | nul
   }
   return (hasHeader ? others : rows).flatMap((row, at) => {
     const isWhole = row.length === names.size;
-    const isProse = sentences[at + Number(hasHeader)] === true && !sentences[0] && (hasNumbers || !isWhole);
+    const isMessage = isWhole ? STATUS_WORD.test(row[0] ?? '') : /^\p{Ll}/u.test(row[1] ?? '');
+    const isProse = isMessage && sentences[at + Number(hasHeader)] === true && !sentences[0] && (hasNumbers || !isWhole);
     if (isProse || (!isWhole && row.length === 1 && !row.some(isQuantity))) return [];
     return isWhole
       ? withFields(new Map(Array.from(names, (name, n) => [name, row[n] ?? ''])), fields)
@@ -247,7 +254,7 @@ function csvRecords(whole: string, acceptsHeader: Reading['acceptsHeader'] | nul
 }
 
 /** `name` is the path of a declared output, and empty for a standard output. @throws UnreadResult */
-export function recordsOf(bytes: Uint8Array, name: string, { onLoss, acceptsHeader, acceptsLabels }: Reading): ResultRecord[] {
+export function recordsOf(bytes: Uint8Array, name: string, { onLoss, acceptsHeader, columnsOfLabels }: Reading): ResultRecord[] {
   const what = name === '' ? 'the result' : name;
   if (bytes.includes(0)) throw new UnreadResult(`${what} is not UTF-8 text`);
   // Not `trim`: a tab at either end may belong to an empty cell.
@@ -264,7 +271,7 @@ export function recordsOf(bytes: Uint8Array, name: string, { onLoss, acceptsHead
   if (records !== null)
     return records.map((record) => (record.has(DAMAGE_FIELD) ? damaged(`${what}: ${record.get(DAMAGE_FIELD)}`) : record));
   if (isTable) throw new UnreadResult(`the rows of ${what} do not have the same columns`);
-  const read = textRecords(text, MAX_VALUE_LENGTH, acceptsLabels);
+  const read = textRecords(text, MAX_VALUE_LENGTH, columnsOfLabels);
   if (read === null) throw new UnreadResult(`${what} is neither JSON nor CSV, and too long for one cell`);
   return read;
 }

@@ -12,6 +12,7 @@ import { mapBounded } from '#runtime/map-bounded.ts';
 
 import { type OpenStored, readResult } from './read-result.ts';
 import { DAMAGE_FIELD, MAX_FIELDS, type ResultRecord, UnreadResult } from './result-records.ts';
+import { familyOf, SharedNames } from './shared-names.ts';
 
 const PARALLEL_READS = 8;
 /** Each row repeats the shard's parameters and the names of its fields, so a small result can make many large rows. */
@@ -60,32 +61,11 @@ export interface TableOptions {
   readonly limit?: number | undefined;
 }
 
-type Reads = Readonly<Record<'headers' | 'labels', boolean>>;
-
-/** Compares the names that the texts of several shards have, in whatever order they are read. */
-class Names {
-  readonly #all = new Set<string>();
-  #texts = 0;
-  #widest = 0;
-  #isShared = false;
-
-  add(names: readonly string[]): true {
-    this.#texts += 1;
-    this.#widest = Math.max(this.#widest, new Set(names).size);
-    this.#isShared ||= names.some((name) => this.#all.has(name));
-    for (const name of this.#all.size > MAX_FIELDS ? [] : names) this.#all.add(name);
-    return true;
-  }
-
-  /** Whether one text has the names of all others. */
-  get haveWidest(): boolean {
-    return this.#widest === this.#all.size;
-  }
-
-  /** Whether each of several texts has names of its own, as with `Fold 3: 0.9`. */
-  get areDistinct(): boolean {
-    return this.#texts > 1 && !this.#isShared;
-  }
+/** What names columns in printed text. `families` are the labels that share a column although their numbers differ. */
+interface Reads {
+  readonly headers: boolean;
+  readonly labels: boolean;
+  readonly families?: ReadonlySet<string>;
 }
 
 /** The table of a job. Its columns depend on every shard, so the rows wait in a spool until `close`. */
@@ -104,10 +84,9 @@ export class TableBuilder {
   readonly #fields = new Map<string, boolean>();
   #isAscii = true;
 
-  /** What names columns in printed text. */
   readonly #reads: Reads;
-  readonly #headers = new Names();
-  readonly #labels = new Names();
+  readonly #headers = new SharedNames();
+  readonly #labels = new SharedNames();
 
   private constructor(options: TableOptions, reads: Reads) {
     this.#options = options;
@@ -130,12 +109,24 @@ export class TableBuilder {
       table.close();
       throw error;
     }
-    // Other labels may appear once no header is read.
-    const disputed = table.#headers.haveWidest ? table.#labels.areDistinct && 'labels' : 'headers';
-    if (disputed === false) return table;
+    const change = table.#disagreement();
+    if (change === null) return table;
     table.close();
-    return TableBuilder.of(pages, options, { ...reads, [disputed]: false });
+    return TableBuilder.of(pages, options, { ...reads, ...change });
   }
+
+  /** Headers come first, because other labels may appear once none is read. */
+  #disagreement(): Partial<Reads> | null {
+    if (!this.#headers.haveWidest) return { headers: false };
+    if (this.#labels.areDistinct) return { labels: false };
+    return this.#labels.varying.size > 0 ? { families: this.#labels.varying } : null;
+  }
+
+  readonly #columnsOfLabels = (names: readonly string[]): readonly string[] | null => {
+    const { labels, families } = this.#reads;
+    if (families !== undefined) return names.map((name) => (families.has(familyOf(name)) ? familyOf(name) : name));
+    return labels && this.#labels.add(names) ? names : null;
+  };
 
   async #add(reports: readonly ShardReport[]): Promise<void> {
     const read = async (report: ShardReport): Promise<ShardResult> => {
@@ -150,7 +141,7 @@ export class TableBuilder {
           records: await readResult(report, this.#options.open, {
             onLoss: (loss) => losses.push(loss),
             acceptsHeader: (names) => this.#reads.headers && this.#headers.add(names),
-            acceptsLabels: (names) => this.#reads.labels && this.#labels.add(names),
+            columnsOfLabels: this.#columnsOfLabels,
           }),
           losses,
         };

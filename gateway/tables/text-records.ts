@@ -59,15 +59,18 @@ export function withFields(record: ReadonlyMap<string, string>, fields: Readonly
  * Labelled numbers become fields. Each of the last lines that is a number gives a record with it. Otherwise the text itself is the result,
  * unless the fields have all of it, or it is longer than `maxLength`. Null if nothing is left.
  */
-export function textRecords(text: string, maxLength: number, acceptsLabels: (names: string[]) => boolean): Map<string, string>[] | null {
+export function textRecords(
+  text: string,
+  maxLength: number,
+  columnsOf: (labels: string[]) => readonly string[] | null,
+): Map<string, string>[] | null {
   const lines = text.split('\n').filter((line) => line.trim() !== '');
   const numbers = lines.slice(lines.findLastIndex((line) => !isValue(line.trim())) + 1);
-  let fields = labelledFields(lines);
-  const [only] = fields.size === 1 ? fields : [];
-  if (fields.size > 0 && !acceptsLabels([...fields.keys()])) {
-    fields = new Map();
-    if (only !== undefined && numbers.length === 0) return [fields.set('label', only[0]).set(VALUE_FIELD, only[1])];
-  }
+  const pairs = [...labelledFields(lines)];
+  const columns = pairs.length === 0 ? [] : columnsOf(pairs.map(([label]) => label));
+  const fields = new Map(columns?.map((name, n) => [name, pairs[n]?.[1] ?? '']));
+  const [only] = columns === null && pairs.length === 1 && numbers.length === 0 ? pairs : [];
+  if (only !== undefined) return [fields.set('label', only[0]).set(VALUE_FIELD, only[1])];
   if (numbers.length > 0 && numbers.length * fields.size <= maxLength)
     return numbers.map((number) => withFields(fields, new Map([[VALUE_FIELD, number.trim()]])));
   const labelled = lines.map(labelledNumbers);

@@ -121,6 +121,13 @@ export function storeRecordsContract(open: OpenStore): void {
       expect(lists).toEqual(lists.map(() => ['a', 'b', 'c', 'd']));
     });
 
+    it('changes nothing of a tenant if removals would lift its restriction to pools', async () => {
+      const { store } = await Scene.open(open);
+      await store.setTenantPolicy('art', { pools: ['a'] }, 1);
+      await expect(store.setTenantPolicy('art', { weight: 2, pools: { add: [], remove: ['a'] } }, 2)).rejects.toThrow('lift');
+      expect([(await store.tenantPolicies()).get('art')?.weight, (await store.poolRules()).bound.get('art')]).toEqual([1, ['a']]);
+    });
+
     it('lets one caller start a request, until it is given up or forgotten', async () => {
       const { store } = await Scene.open(open);
       const started = await Promise.all([1, 2, 3].map(() => store.startRequest('a', 10, 0)));

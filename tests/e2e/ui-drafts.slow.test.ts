@@ -111,6 +111,30 @@ describeRealGridUi('drafts and repeated requests', (ui) => {
     expect((await downloadResults(page)).files).toMatchObject({ 'b.txt': 'new\nnew\n' });
   });
 
+  it('leaves a schedule to its owner if an admin changes only its time in the job form', async () => {
+    const { key } = await ui.createKey({ name: 'ann', role: 'submitter' });
+    const own = await ui.open('/jobs/new?schedule', { key });
+    await field(own, 'Name of the schedule').fill('anns');
+    await field(own, 'Cron expression').fill('0 2 29 2 *');
+    await own.getByRole('textbox', { name: 'Command' }).fill('true');
+    await loseReply(own, '**/api/schedules/anns*');
+    await button(own, 'Save the schedule').click();
+    await own.getByText('The grid did not answer').waitFor();
+    await own.reload();
+    await button(own, 'Save the schedule').click();
+    await own.waitForURL('**/schedules');
+    for (const [label, typed, owner] of [
+      ['Cron expression', '0 3 29 2 *', { name: 'ann' }],
+      ['Command', 'false', { isBySubmitter: true }],
+    ] as const) {
+      const page = await ui.open('/jobs/new?schedule&replace=anns');
+      await page.getByRole('textbox', { name: label }).fill(typed);
+      await button(page, 'Save the schedule').click();
+      await page.waitForURL('**/schedules');
+      expect(await ui.grid.client.schedule('anns')).toMatchObject({ cron: '0 3 29 2 *', key: owner });
+    }
+  });
+
   it('creates a tenant although the reply is lost, and overwrites no resource with a new one', async () => {
     const page = await ui.open('/settings?tab=tenants&create');
     await field(page, 'Name').fill('fresh');

@@ -6,7 +6,7 @@ import { type PoolRules, sortedNames } from '#contract/pools/pool-rules.ts';
 import type { PoolSettings } from '#contract/pools/pool-settings.ts';
 import { settingsAfter } from '#contract/setting.ts';
 
-import { type Autoscaler, FIRST_STAMP, type PoolMethods, poolsField } from '../../pools.ts';
+import { type Autoscaler, FIRST_STAMP, keepRestriction, type PoolMethods, poolsField } from '../../pools.ts';
 import { storableText } from '../../rules/storable-text.ts';
 import { type Database, inTransaction, type Tx } from '../transaction.ts';
 
@@ -55,8 +55,9 @@ async function renewStamp(tx: Tx): Promise<void> {
 export async function bindTenant(tx: Tx, tenant: string, change: ListChange): Promise<void> {
   await renewStamp(tx);
   const { rows } = await sql<{ pools: string[] }>`delete from pool_bindings where tenant = ${tenant} returning pools`.execute(tx);
-  const pools = namesColumn(listAfter(rows[0]?.pools, change));
-  if (pools !== null) tx.send(sql`insert into pool_bindings (tenant, pools) values (${tenant}, ${pools}::jsonb)`);
+  const pools = listAfter(rows[0]?.pools, change);
+  keepRestriction('pools', pools, change);
+  if (pools.length > 0) tx.send(sql`insert into pool_bindings (tenant, pools) values (${tenant}, ${namesColumn(pools)}::jsonb)`);
 }
 
 export function poolMethods(db: Database): PoolMethods {

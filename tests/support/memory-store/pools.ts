@@ -2,7 +2,7 @@ import { listAfter, type ListChange } from '#contract/list-change.ts';
 import { type PoolRules, sortedNames } from '#contract/pools/pool-rules.ts';
 import { settingsAfter } from '#contract/setting.ts';
 
-import { type PoolMethods, poolsField } from '#store/pools.ts';
+import { keepRestriction, type PoolMethods, poolsField } from '#store/pools.ts';
 import { storableText } from '#store/rules/storable-text.ts';
 import type { MemoryDevice, Tables } from './tables.ts';
 import type { Connection, Transaction } from './transaction.ts';
@@ -17,6 +17,7 @@ async function renewStamp(tx: Transaction, tables: Tables): Promise<void> {
 export async function bindTenant(tx: Transaction, tables: Tables, tenant: string, change: ListChange): Promise<void> {
   await renewStamp(tx, tables);
   const names = listAfter(tables.poolBindings.get(tenant), change);
+  keepRestriction('pools', names, change);
   if (names.length > 0) tx.put(tables.poolBindings, tenant, sortedNames(names));
   else if (tables.poolBindings.has(tenant)) tx.remove(tables.poolBindings, tenant);
 }

@@ -11,7 +11,7 @@ import { TableBuilder } from '#gateway/tables/table-builder.ts';
 import { sha256Hex } from '#runtime/identity/digest.ts';
 import { type Files, fileSetOf } from '#tests/support/file-sets.ts';
 
-const STRICT = { onLoss: expect.unreachable, acceptsHeader: () => true, acceptsLabels: () => true };
+const STRICT = { onLoss: expect.unreachable, acceptsHeader: () => true, columnsOfLabels: (labels: readonly string[]) => labels };
 
 describe('the records of a result', () => {
   it.each<[string, object[], string?]>([
@@ -33,6 +33,20 @@ describe('the records of a result', () => {
     ['{"lr": 0.1}\nloss: 0.9\nloss: 0.1\n', [{ lr: '0.1', loss: '0.1' }]],
     ['n,time (T=300)\n2,25\n', [{ n: '2', 'time (T=300)': '25' }]],
     ['speed\n2\n', [{ speed: '2' }]],
+    [
+      'setting,loss\nlr=1,25\nk:3,7\n',
+      [
+        { setting: 'lr=1', loss: '25' },
+        { setting: 'k:3', loss: '7' },
+      ],
+    ],
+    [
+      'name,score\nAl,1\nBo, n/a\n',
+      [
+        { name: 'Al', score: '1' },
+        { name: 'Bo', score: 'n/a' },
+      ],
+    ],
     ['start\n1.5\n', [{ result: '1.5' }]],
     ['Warning, slow disk\nn,loss\n1,0.5\nFinished, bye\n', [{ n: '1', loss: '0.5' }]],
     ['0.50\n', [{ result: '0.50' }]],
@@ -202,6 +216,7 @@ describe('the table of a job', () => {
       'accuracy',
       'result',
     ]);
+    expect(await namesOf('Fold 1: 0.9\ntop 5: 3', 'Fold 2: 0.8\ntop 5: 4')).toEqual(['Fold #', 'top 5']);
     expect(await namesOf('run_1\n5', 'run_2\n6')).toEqual(['result']);
     expect(await namesOf(...Array.from({ length: 20 }, () => 'Hello, Ann\nbye, now'), 'Hello, Bob\nbye, now')).toEqual(['result']);
   });

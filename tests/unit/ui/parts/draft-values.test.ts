@@ -14,6 +14,8 @@ it.each([
   ['script', 'fetch --password hunter2'],
   ['script', 'curl -H "Authorization: Bearer abc" x'],
   ['source', 'https://files.test/m.gguf?token=abcdef123456'],
+  ['source', 'https://files.test/m.gguf?X-Amz-Signature=0a1b'],
+  ['script', 'curl -u ann:hunter2 x'],
   ['notify', 'https://chat.test/hook'],
 ])('stores no secret in %s: %s', (field, value) => {
   expect(storedDraft(editsOf({ [field]: '' }, { [field]: value }))).toEqual({ edits: {}, withheld: { [`["${field}"]`]: [] } });

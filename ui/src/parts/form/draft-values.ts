@@ -45,6 +45,8 @@ function hasSecret(field: string, value: unknown): boolean {
   if (typeof value !== 'string') return typeof value === 'object' && Object.values(value ?? {}).some((item) => hasSecret(field, item));
   // Whoever knows the URL of a webhook can post to it.
   if (field === 'notify' && value.includes('://')) return true;
+  // A presigned URL, or the user and password of curl.
+  if (/[?&][\w-]{0,40}sig(nature)?=|\s(-u|--user) *\S{1,100}:[^\s\d]/i.test(value)) return true;
   const named = [
     ...value.matchAll(/([\w-]{1,100})["']?(?:=|: *)["']?(?=(\S+))/g),
     ...value.matchAll(/(?:--|(?=Bearer ))([\w-]+) +(?=(\S+))/g),

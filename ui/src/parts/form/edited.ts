@@ -1,6 +1,6 @@
 import type { ListChange } from '#contract/list-change.ts';
 
-type Edited<T> = { [K in keyof T]?: T[K] extends readonly string[] ? { add: string[]; remove: string[] } : T[K] };
+type Edited<T> = { [K in keyof T]?: T[K] extends readonly string[] ? string[] | { add: string[]; remove: string[] } : T[K] };
 
 /**
  * The fields of `after` that differ from `before`, and of a list only the added and the removed items. A form sends only these, so that it
@@ -16,5 +16,6 @@ export function edited<T extends object>(before: NoInfer<T>, after: T): Edited<T
 }
 
 function listEdit(before: string[], after: string[]): ListChange {
+  if (after.length === 0) return [];
   return { add: after.filter((item) => !before.includes(item)), remove: before.filter((item) => !after.includes(item)) };
 }

@@ -3,6 +3,7 @@
 
   import type { JobDescription } from '#contract/api/job-description.ts';
   import type { ProblemJson } from '#contract/api/live.ts';
+  import { personName } from '#contract/api/person.ts';
   import type { JobFiles } from '#contract/api/retry.ts';
   import { shellWord } from '#contract/jobs/command-text.ts';
   import type { JobSpec } from '#contract/jobs/job-spec.ts';
@@ -53,7 +54,7 @@
   }
   const props: Props = $props();
   const { earlier, replaced } = untrack(() => ({ ...props }));
-  const { key, timing, http } = useSession();
+  const { key, timing, http, identity } = useSession();
   const router = useRouter();
   const query = useQuery({ from: param.oneOf(['command', 'file'], 'command'), schedule: param.flag(), failed: param.flag(), less: param.oneOf(['', ...LOWERED_NAMES], '') });
   const TABS = [{ value: 'command', text: 'Command' }, { value: 'file', text: 'Job file' }] as const;
@@ -81,6 +82,7 @@
   let scheduleKey = $state('');
   /** The ids of the jobs derive from it. The draft has it once the grid may have got them. */
   let sentId = $state('');
+  const unedited = untrack(() => JSON.stringify([form, choices]));
   const draft = keepDraft(
     JSON.stringify(['job', replaced ? [replaced.tenant, replaced.name, earlier?.spec.name] : earlier?.id, untrack(() => [query.current.less, query.current.failed])]),
     () => ({ form, choices, files, jobFile, schedule, cancelsEarlier, sentId }),
@@ -104,6 +106,8 @@
   const line = $derived(`corpgrid ${'jobFile' in request ? `submit ${shellWord((jobFile || 'job.yaml').replace(/^-/, './-'))}` : cliArguments(request)}`);
   const formText = $derived(JSON.stringify([request, form.source, choices]));
   const isRepeated = $derived(earlier !== null && !('jobFile' in request));
+  /** Only the schedule's settings change, so it keeps its jobs and its owner. */
+  const keepsJobs = $derived(isRepeated && files.length === 0 && JSON.stringify([form, choices]) === unedited);
   const isEmpty = $derived(files.length === 0 && ('jobFile' in request || form.script.trim() === ''));
   const comparison = $derived(summary?.comparison);
   /** The checkbox for the moves stays if declining them makes the packing fail. */
@@ -177,6 +181,11 @@
 
   /** Only a warning that the user has not seen needs a second press, and the form then says so. */
   async function submit(): Promise<void> {
+    if (replaced && keepsJobs) {
+      await http.changeSchedule(replaced.name, changeOf(replaced, schedule), replaced.tenant);
+      draft.discard();
+      return router.go('/schedules');
+    }
     if (!(await drop.refresh())) return;
     isSubmitting = true;
     refusal = null;
@@ -246,6 +255,9 @@
       {#if draft.wasRestored && !isEmpty}<Notice tone="note"><div class="toolbar"><p>The form has your earlier input.</p><Button onclick={() => (draft.discard(), props.onclear())}>Reset the form</Button></div></Notice>{/if}
       {#if replaced && replaced.steps.length > 1}
         <Notice tone={isRepeated ? 'note' : 'warn'}><p>{isRepeated ? `This changes only the step ${earlier?.spec.name}.` : `This replaces all ${replaced.steps.length} steps.`}</p></Notice>
+      {/if}
+      {#if replaced && !keepsJobs && personName(replaced.key.name) !== personName(identity.get()?.name ?? '')}
+        <Notice tone="warn"><p>With your changes, the schedule of {replaced.key.name} will belong to you, and use your secrets.</p></Notice>
       {/if}
       {#if query.current.schedule}<ScheduleFields bind:form={schedule} bind:key={scheduleKey} isEdit={replaced !== undefined} />{/if}
       {#if lowered}
