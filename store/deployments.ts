@@ -149,6 +149,8 @@ export interface DeploymentCommit {
   readonly calls: readonly CallRow[];
   /** The turns whose asks and steps are deleted, except those in `calls`. */
   readonly endedTurns: readonly string[];
+  /** The keys of further calls to delete. */
+  readonly forgottenCalls: readonly string[];
 }
 
 export interface MessageQuery {

@@ -19,6 +19,7 @@ export interface IncomingCall extends ClientCall {
     readonly message: Message;
     readonly run: TurnRun | null;
     readonly isWarm: true | undefined;
+    readonly continues: string | undefined;
   } | null;
   /** An earlier round has held it back. */
   readonly isHeld?: true;
@@ -59,9 +60,6 @@ export const askKeyOf = (deployment: string, { turnId }: Message, key: string): 
 /** The key of a row which notes that an ask has failed without a stored outcome. A retry may send that ask again at once. */
 const failureKeyOf = (key: string): string => `${key}!`;
 
-/** A resumable crash has a turn id of its own, so that it can be deleted without the asks and steps of its turn. */
-const crashTurnOf = (key: string): string => `${key}/!`;
-
 /** What a client's call with a known key must match, or what the asks share that a retry could confuse. */
 function digestOf({ from, to, message, payload, payloadDigest, key }: IncomingCall): string {
   if (from === null) return key === null ? '' : hashOf(message, payloadDigest ?? withSortedKeys(payload));
@@ -73,7 +71,7 @@ const storedDigestOf = ({ message, payload }: IncomingCall): string => hashOf(me
 
 function rowOf(call: IncomingCall, key: string, digest: string, outcome: Outcome, at: number): CallRow {
   const { from } = call;
-  const turn = from?.message.turnId ?? ('isResumable' in outcome ? crashTurnOf(key) : null);
+  const turn = from?.message.turnId ?? null;
   const isRead = from?.run && 'isRead' in outcome;
   // The retry may lack the worker's caches, so such reads are not compared.
   const summary = from?.run && !(isRead && from.isWarm) ? summaryOfAsk(call, outcome) : null;
@@ -253,7 +251,7 @@ export class CallAdmission {
     request.hasUnstored ||= isAsk;
     const ask = from?.run && key !== null ? { key, digest, turn: from.message.turnId, summary: summaryOfAsk(arrival) } : null;
     if (key !== null) this.#pending.set(key, { digest, isStored: !request.hasUnstored, ask, answers });
-    if (key !== null && resumes) changes.endTurn(crashTurnOf(key));
+    if (key !== null && resumes) changes.forgetCall(key);
     const settle = (outcome: Outcome): void => {
       // A turn that is tried again may also try its failed asks again. A bad payload does not use up its key.
       const isRecorded = outcome.type !== 'invalid' && (from === null || (outcome.type !== 'crash' && !('isTransient' in outcome)));
@@ -266,7 +264,8 @@ export class CallAdmission {
     };
     if (request.hasUnstored) {
       const own = key ?? `${changes.owner.stamp} ${(this.#callsWithoutKey += 1)}`;
-      const turnId = from?.run ? `${rootTurnOf(from.message.turnId)}/${own}` : own;
+      const continued = from?.continues && askKeyOf(this.#parts.args.id, from.message, from.continues);
+      const turnId = from?.run ? `${rootTurnOf(from.message.turnId)}/${continued ?? own}` : own;
       return mailboxes.push(to, {
         name: message,
         payload,
@@ -275,8 +274,8 @@ export class CallAdmission {
         turnId,
         row: null,
         settle,
-        isRetry: resumes ?? from?.message.isRetry === true,
-        isForced: from?.message.isForced,
+        isRetry: resumes ?? (continued !== undefined || from?.message.isRetry === true),
+        isForced: from?.message.isForced ?? arrival.isForced,
       });
     }
     mailboxes.pushStored(changes.add({ ...UNTRIED, kind: to.kind, id: to.id, message, payload }));

@@ -17,7 +17,7 @@ import { nameOf } from './mailboxes.ts';
 const keepingNegativeZero = (_key: string, part: unknown): unknown => (Object.is(part, -0) ? new ExactNumber('-0').toJSON() : part);
 
 /** @throws GridError BAD_REQUEST, TOO_LARGE */
-export function clientCallOf({ message, payload, encoded, key }: Call): ClientCall {
+export function clientCallOf({ message, payload, encoded, key, force }: Call): ClientCall {
   if (encoded !== undefined && payload !== undefined)
     throw new GridError('BAD_REQUEST', 'cannot be combined with `payload`', { path: 'encoded' });
   const inexact = inexactNumberIn(payload);
@@ -27,7 +27,13 @@ export function clientCallOf({ message, payload, encoded, key }: Call): ClientCa
     const limit = `a payload may have at most ${sizeText(MAX_VALUE_BYTES)} of JSON`;
     throw new GridError('TOO_LARGE', limit, { path: 'payload', fix: 'send it in parts' });
   }
-  return { message, payload: text, key: key ?? null, ...(encoded && !encoded.asJson && { isExact: true, payloadDigest: encoded.digest }) };
+  return {
+    message,
+    payload: text,
+    key: key ?? null,
+    ...(force && { isForced: force }),
+    ...(encoded && !encoded.asJson && { isExact: true, payloadDigest: encoded.digest }),
+  };
 }
 
 /** Why no worker may decode this payload of a client; null if one may. */

@@ -104,6 +104,11 @@ export class Changes {
     this.#pending.calls.push(call);
   }
 
+  /** The round must not record a call with this key. */
+  forgetCall(key: string): void {
+    this.#pending.forgottenCalls.push(key);
+  }
+
   /** The turn will not run again, so its asks and steps are deleted. */
   endTurn(turnId: string): void {
     this.#pending.endedTurns.push(turnId);
@@ -120,12 +125,25 @@ export class Changes {
 
   /** @throws what the store throws; the outcome is unknown then */
   async commit(): Promise<void> {
-    const { hasVersions, hasLimits, turns, entities, messages, removed, timers, deleted, ended, calls, endedTurns, callbacks } =
-      this.#pending;
+    const {
+      hasVersions,
+      hasLimits,
+      turns,
+      entities,
+      messages,
+      removed,
+      timers,
+      deleted,
+      ended,
+      calls,
+      endedTurns,
+      forgottenCalls,
+      callbacks,
+    } = this.#pending;
     this.#pending = noChanges();
     // Even a turn that stores nothing is committed, so that a coordinator which has lost the deployment answers no read.
     const rows = entities.length + messages.size + removed.length + timers.size + deleted.length + ended.length + calls.length;
-    if (hasVersions || hasLimits || rows + endedTurns.length > 0) {
+    if (hasVersions || hasLimits || rows + endedTurns.length + forgottenCalls.length > 0) {
       const stamp = `${this.#firstStamp}.${(this.#commits += 1)}`;
       const size = await this.#store.commitDeployment(this.owner, {
         stamp,
@@ -142,6 +160,7 @@ export class Changes {
         ended,
         calls,
         endedTurns,
+        forgottenCalls,
       });
       this.row = { ...this.row, ...size };
       this.owner = { ...this.owner, stamp };
@@ -166,6 +185,7 @@ function noChanges() {
     ended: [] as EntityName[],
     calls: [] as CallRow[],
     endedTurns: [] as string[],
+    forgottenCalls: [] as string[],
     callbacks: [] as (() => void)[],
   };
 }

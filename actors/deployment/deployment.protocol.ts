@@ -14,6 +14,7 @@ export interface ClientCall {
   /** The client also reads structured clones. */
   readonly isExact?: true | undefined;
   readonly key: string | null;
+  readonly isForced?: true | undefined;
 }
 
 /** `rejected`: the call was not admitted. */

@@ -1,3 +1,4 @@
+import { FORCE } from '#contract/deployments/limits.ts';
 import type { Outcome } from '#contract/deployments/turns.ts';
 import type { EntityName, RecordedAsk } from '#store/deployments.ts';
 import { storableText } from '#store/rules/storable-text.ts';
@@ -16,7 +17,8 @@ const SHOWN_LENGTH = 500;
 const POSITION_LENGTH = 10;
 /** Ends the digest of a read. */
 export const READ_MARK = '?';
-const FORCE = 'or accept the difference with `corpgrid deployments retry NAME NUMBER --force`';
+/** Begins the digest of a step. */
+export const STEP_MARK = ' ';
 
 /** One run of a turn, from the first report in which it is open until its worker gives it up. */
 export interface TurnRun {
@@ -63,17 +65,23 @@ export function unrepeatedAsk({ asked, earlier = [] }: TurnRun, digest: string):
   return earlier.find((ask) => ask.digest.startsWith(digest) && !asked.has(ask.key));
 }
 
+/** An unrepeated step with the same function that ran on another state. The new step may be that one, under a name that follows from the state. */
+export function renamedStep({ asked, earlier = [] }: TurnRun, origin: string): RecordedAsk | undefined {
+  const source = `${STEP_MARK}${origin.split(' ', 1).join('')}`;
+  return earlier.find(({ key, digest }) => digest.startsWith(source) && digest !== `${STEP_MARK}${origin}` && !asked.has(key));
+}
+
 export function changedAsk({ to, message, payload }: Ask, { summary }: RecordedAsk): Outcome {
   return {
     type: 'refusal',
     code: 'ASK_CHANGED',
     message: `the retried turn asks ${to.kind}/${to.id} '${message}' with ${shown(payload)}, but an earlier try asked ${summary}; the new ask was not delivered`,
-    fix: `compute what differs between tries in \`entity.once\`, such as times, random ids and the order of keys, ${FORCE}`,
+    fix: `compute what differs between tries in \`entity.once\`, such as times, random ids and the order of keys, or ${FORCE}`,
   };
 }
 
 /** Why a run cannot commit that has not repeated this ask or step. */
 export function skippedReason({ digest, summary }: RecordedAsk): string {
-  const fix = 'make each decision in `entity.once`, end a turn that has compensated a failure without throwing it';
-  return `the retried turn has left out ${digest === '' ? 'the step' : 'the ask of'} ${summary}, although it took effect in an earlier try: ${fix}, ${FORCE}`;
+  const fix = 'make each decision in `entity.once`';
+  return `the retried turn has left out ${digest === '' || digest.startsWith(STEP_MARK) ? 'the step' : 'the ask of'} ${summary}, although it took effect in an earlier try: ${fix}, or ${FORCE}`;
 }

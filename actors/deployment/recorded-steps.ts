@@ -1,16 +1,13 @@
 import { storedKey } from '#contract/deployments/limits.ts';
 import type { Outcome, StepRequest } from '#contract/deployments/turns.ts';
-import { rootTurnOf } from '#store/deployments.ts';
 
 import { askKeyOf, type CallAdmission } from './admission.ts';
 import type { DeploymentParts } from './deployment-parts.ts';
-import { pieceOfHistory } from './earlier-asks.ts';
+import { pieceOfHistory, renamedStep, STEP_MARK } from './earlier-asks.ts';
 import { addAnswer, type Message } from './mailboxes.ts';
 
-const NO_RESULT: Outcome = { type: 'refusal', code: 'NO_RESULT', message: '' };
-
-/** A stored failure has a turn id of its own, so that it can be deleted alone. */
-const failureTurnOf = ({ turnId }: Message, rowKey: string): string => `${rootTurnOf(turnId)}/${rowKey}!`;
+/** @param renamed the result of `renamedStep` */
+const noResult = (renamed = ''): Outcome => ({ type: 'refusal', code: 'NO_RESULT', message: renamed });
 
 /**
  * Looks up and stores the results of `entity.once`, the failures that a turn has handled, and the history of its waits. A worker gets the
@@ -37,9 +34,9 @@ export class RecordedSteps {
     if (events !== undefined) this.#histories.push({ message, events });
   }
 
-  /** Deletes a stored failure. */
+  /** Deletes a stored failure or read. */
   forget(message: Message, key: string): void {
-    this.#parts.changes.endTurn(failureTurnOf(message, askKeyOf(this.#parts.args.id, message, key)));
+    this.#parts.changes.forgetCall(askKeyOf(this.#parts.args.id, message, key));
   }
 
   /** Call it in the round of the requests, before its commit. */
@@ -52,15 +49,21 @@ export class RecordedSteps {
     if (requests.length === 0) return;
     const { calls } = await args.services.store.findCalls(changes.owner, [...new Set(requests.map(({ rowKey }) => rowKey))], []);
     const results = new Map(calls.map(({ key, outcome }) => [key, outcome]));
-    for (const { message, key, step, outcome: given, ofStart, rowKey } of requests) {
+    for (const { message, key, step, outcome: given, ofStart, origin, rowKey } of requests) {
       if (given !== undefined && !results.has(rowKey)) {
         results.set(rowKey, given);
-        const turn = step === undefined ? failureTurnOf(message, rowKey) : message.turnId;
         // A new version may replace a step whose result could not be stored.
         const summary = given.type === 'reply' && !ofStart ? `'${step}'` : null;
-        changes.recordCall({ key: rowKey, digest: '', outcome: given, at: context.clock.wall(), turn, summary });
+        changes.recordCall({
+          key: rowKey,
+          digest: `${STEP_MARK}${origin ?? ''}`,
+          outcome: given,
+          at: context.clock.wall(),
+          turn: message.turnId,
+          summary,
+        });
       }
-      const outcome = results.get(rowKey) ?? NO_RESULT;
+      const outcome = results.get(rowKey) ?? noResult(message.run && origin ? renamedStep(message.run, origin)?.summary : undefined);
       if (outcome.type === 'reply') message.recorded = 'steps';
       changes.afterCommit(() => {
         // The next run of the turn gets these answers, and must not be told that the step has no result.
@@ -75,7 +78,7 @@ export class RecordedSteps {
     const { history, turnId: turn } = message;
     if (history === undefined) return;
     const key = askKeyOf(args.id, message, `\nhistory\n${history.length}`);
-    changes.recordCall({ key, ...pieceOfHistory(history.length, events), outcome: NO_RESULT, at: context.clock.wall(), turn });
+    changes.recordCall({ key, ...pieceOfHistory(history.length, events), outcome: noResult(), at: context.clock.wall(), turn });
     message.history = history + events;
   }
 }

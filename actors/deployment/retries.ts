@@ -9,7 +9,7 @@ import { storableText } from '#store/rules/storable-text.ts';
  *   a timer            leaves the mailbox, and fires again after the backoff ──the retry time is over──▶ set aside
  *   a repeating timer  the same ──the retry time or its period is over──▶ fires as a new turn, one period after the first crash
  *
- * A timer with recorded steps stays first like a tell, because another turn could change the state from which they were computed. One with
+ * A timer with recorded steps, or one that has used the id of its turn, stays first like a tell, because another turn could change the state from which they were computed. One with
  * asks does so only for a tell's number of tries: its retry fails if their payloads have changed.
  */
 

@@ -124,9 +124,7 @@ export class Turns {
       const [message] = entity.queue;
       if (message === undefined) throw new Error(`${entity.name} has no message for a turn`);
       streams.add(message.turnId, turn.parts);
-      for (const key of turn.rethrown ?? []) this.#steps.forget(message, key);
-      if (turn.outcome.type === 'crash') this.#steps.addHistory(message, turn.history);
-      if (turn.outcome.type === 'crash') this.#crashed(entity, message, turn.outcome);
+      if (turn.outcome.type === 'crash') this.#crashed(entity, message, turn.outcome, turn);
       else if (turn.outcome.type === 'invalid') this.#invalid(entity, message, turn.outcome);
       else {
         this.#ended(entity, message, turn);
@@ -210,17 +208,22 @@ export class Turns {
     evictOldest(this.#crashing, MAX_CRASHING_ENTITIES);
   }
 
-  #crashed(entity: ActiveEntity, message: Message, crash: Crash): void {
+  #crashed(entity: ActiveEntity, message: Message, crash: Crash, { history, rethrown = [], unusedReads = [], hasUsedId }: Turn): void {
     const { changes, context, mailboxes } = this.#parts;
+    const { isForced } = message;
+    this.#steps.addHistory(message, history);
     message.answers = [];
     message.isForced = undefined;
     const isResumable = message.asJson && (message.isRetry || Boolean(message.run?.asked.size));
     message.settle?.(isResumable ? { ...crash, isResumable } : crash);
     if (message.row !== null) {
-      const { recorded = null } = message;
+      const recorded = hasUsedId ? 'steps' : (message.recorded ?? null);
       message.row = afterCrash(message.row, crash.message, context.clock.wall(), currentVersion(changes.row)?.retryForSeconds, recorded);
       changes.update(message.row);
     }
+    // An automatic retry gets the same replies to reads, because an ask that looks like a read may have changed an entity's memory.
+    const isGivenUp = isForced || typeof message.row?.error === 'string';
+    for (const key of isGivenUp ? [...rethrown, ...unusedReads] : rethrown) this.#steps.forget(message, key);
     // The message leaves the mailbox if it is not stored, was set aside with an error, or is due again later.
     const leaves = message.row?.error !== null || message.row.dueAt !== null;
     if (leaves) mailboxes.take(entity, 0);
@@ -228,10 +231,10 @@ export class Turns {
     if (!leaves || typeof message.row?.timer !== 'string') this.#backOff(entity);
   }
 
-  #request(entity: ActiveEntity, message: Message, { kind, id, key, byPayload, isWarm, ...sent }: Request): void {
+  #request(entity: ActiveEntity, message: Message, { kind, id, key, byPayload, isWarm, continues, ...sent }: Request): void {
     const answer = (result: CallResult): void => addAnswer(message, key, answerOf(result));
     if (byPayload) message.recorded ??= 'asks';
-    const from = { entity, message, run: byPayload ? message.run : null, isWarm };
+    const from = { entity, message, run: byPayload ? message.run : null, isWarm, continues };
     this.#admission.arrive({ ...sent, key, to: { kind, id }, from, request: { hasUnstored: true }, answer });
   }
 }

@@ -166,11 +166,15 @@ const TimeoutMs = z.number().int().min(1).max(MAX_WAIT_MS).default(60_000);
  */
 const Encoded = z.strictObject({ text: Storable, digest: z.string().max(100).optional(), asJson: z.literal(true).optional() });
 
+/** Lets the turn of a crashed call that is repeated with its key differ from its earlier tries. */
+const Force = z.boolean().optional();
+
 /** `key` replaces the header `Idempotency-Key`, which can hold only ASCII. */
 export const OneCall = z.strictObject({
   payload: z.unknown().optional(),
   encoded: Encoded.optional(),
   key: IdempotencyKey.optional(),
+  force: Force,
   timeoutMs: TimeoutMs,
 });
 export const CallReply = z.strictObject({ reply: z.unknown() });
@@ -180,6 +184,7 @@ export const Call = z.strictObject({
   payload: z.unknown().optional(),
   encoded: Encoded.optional(),
   key: IdempotencyKey.optional(),
+  force: Force,
 });
 export type Call = z.infer<typeof Call>;
 

@@ -41,6 +41,10 @@ export const DEFAULT_LIMITS = { entities: 1_000_000, bytes: 10 * 1024 ** 3 };
 /** The idle entities that a worker keeps in memory. */
 export const MAX_WARM_ENTITIES = 2_000;
 
+/** The end of the advice for a retry that differs from its earlier tries. */
+export const FORCE =
+  'accept the difference with `corpgrid deployments retry NAME NUMBER --force`, or for a call with `--force` and its key';
+
 /** The key of the answer to the request that stores the record with this key. */
 export const storedKey = (key: string): string => `${key}\nstored`;
 /** The key under which a turn stores the failure that it has got for an ask, whose entity may still answer. */

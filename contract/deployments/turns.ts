@@ -48,6 +48,11 @@ const Outcome = z.discriminatedUnion('type', [
     parts: z.number().int().min(1).optional(),
     state: z.string().max(100).optional(),
     inputs: z.string().max(100).optional(),
+    /** The variables that a step has changed, with digests of their earlier values. */
+    changed: z
+      .array(z.tuple([Storable.max(200), Storable.max(100)]))
+      .max(10)
+      .optional(),
     /** The asked entity has changed nothing and begun nothing, so the ask had no effect. */
     isRead: z.literal(true).optional(),
   }),
@@ -68,6 +73,8 @@ const Outcome = z.discriminatedUnion('type', [
     message: ErrorText,
     stack: ErrorText,
     thrown: Storable.max(MAX_THROWN_LENGTH).optional(),
+    /** The names of the classes of a step's error. */
+    classes: z.array(Storable.max(100)).max(20).optional(),
     /** The turn of a client's call has asks or steps, from which it continues if the call is repeated with its key. */
     isResumable: z.literal(true).optional(),
   }),
@@ -83,8 +90,14 @@ export type Send = z.infer<typeof Send>;
  * An ask, which is delivered while its turn runs. A turn that runs again gives it the same key. With `byPayload` the key follows from the
  * payload. A retry need not repeat the other asks: those of `start`, and those of a worker up to 0.5.0, which counts them.
  * With `isWarm` the worker has made such an ask before the turn, so it may have cached replies for which a retry has to ask.
+ * `continues` is the key of an equal ask that has crashed, and whose turn this one repeats.
  */
-const Request = Send.extend({ key: z.string().max(1_000), byPayload: z.literal(true).optional(), isWarm: z.literal(true).optional() });
+const Request = Send.extend({
+  key: z.string().max(1_000),
+  byPayload: z.literal(true).optional(),
+  isWarm: z.literal(true).optional(),
+  continues: z.string().max(1_000).optional(),
+});
 export type Request = z.infer<typeof Request>;
 
 /**
@@ -96,6 +109,11 @@ const StepRequest = z.strictObject({
   step: Name.optional(),
   outcome: Outcome.optional(),
   ofStart: z.literal(true).optional(),
+  /** Digests of the step's function and of the committed state. */
+  origin: z
+    .string()
+    .regex(/^\w{1,50} [\w-]{1,50}$/)
+    .optional(),
 });
 export type StepRequest = z.infer<typeof StepRequest>;
 
@@ -126,6 +144,10 @@ const Turn = z.strictObject({
   reused: Keys,
   /** The asks and steps with whose failures the turn has crashed. Its retry runs them again, even if they are stored. */
   rethrown: Keys,
+  /** The reads that no effect has followed before a crash. They are asked again after the message was set aside. */
+  unusedReads: Keys,
+  /** The crashed turn has read `entity.turnId`, under which an outside service may have accepted a request. */
+  hasUsedId: z.literal(true).optional(),
   /** Only after a crash. */
   history: History,
   /** As for an open turn. */

@@ -164,13 +164,19 @@ function callRoutes(app: FastifyInstance, args: GatewayArgs): void {
   });
 
   serve('POST /api/deployments/:name/:kind/:id/:message', async ({ params, query, body, by, request, reply }) => {
-    const { payload, encoded, key: inBody, timeoutMs } = body;
+    const { payload, encoded, key: inBody, force, timeoutMs } = body;
     const named = deploymentNameOf({ by, params, query });
     const { 'idempotency-key': given = inBody, 'last-event-id': position } = parse(CallHeaders, request.headers);
     await admit(named);
     let why = '';
     async function send(key?: string): Promise<CallOutcomes> {
-      const answer = await deployments.call(named, params, [{ message: params.message, payload, encoded, key }], timeoutMs, by.keyId);
+      const answer = await deployments.call(
+        named,
+        params,
+        [{ message: params.message, payload, encoded, key, force }],
+        timeoutMs,
+        by.keyId,
+      );
       const detail = answer.outcomes.length === 0 ? await detailOf(args, named, by).catch(() => undefined) : undefined;
       if (detail?.waiting !== undefined) why = `: ${detail.waiting}`;
       return answer;

@@ -103,7 +103,7 @@ export class CallQueue {
     }
     this.#request = new AbortController();
     try {
-      const calls = sent.map(({ call: { message, encoded, key } }) => ({ message, encoded, key }));
+      const calls = sent.map(({ call: { message, encoded, key, force } }) => ({ message, encoded, key, force }));
       const { outcomes } = await (sent[0]?.call.sendAlone?.() ?? this.#send(calls, WAIT_MS, this.#request.signal));
       for (const [n, { encoded = '', error }] of outcomes.entries()) {
         if (error?.code === 'BUSY') return errorOf(error);

@@ -43,7 +43,7 @@ function scopesOf(run: Function): Scope[] {
       ownProperties: true,
     }) as unknown as Runtime.GetPropertiesReturnType;
     const scopes = properties.internalProperties?.find(({ name }) => name === '[[Scopes]]')?.value?.objectId;
-    if (scopes === undefined) throw new TypeError('the function has no scopes');
+    if (scopes === undefined) return [];
     onBox('function (scopes) { this.value = scopes; }', { objectId: scopes });
     return Array.from(box.value as ArrayLike<Scope>);
   } finally {
@@ -52,11 +52,29 @@ function scopesOf(run: Function): Scope[] {
   }
 }
 
-/** By their names, without those of modules and the global ones. @throws if they are unknown */
-export function variablesOf(run: Function): Map<string, unknown> {
+const signatureOf = ({ description, object }: Scope): string => `${description} ${Object.getOwnPropertyNames(object).join()}`;
+const isOutermost = ({ description }: Scope): boolean => ['Global', 'Script', 'Module'].includes(description);
+const sharedScopes = new WeakMap<Function, ReadonlySet<string>>();
+
+/** Identifies the scopes around `start`, and around the functions that it wraps. @throws if they are unknown */
+export function sharedScopesOf(start: Function): ReadonlySet<string> {
+  const known = sharedScopes.get(start);
+  if (known !== undefined) return known;
+  const called = new Set(Function.prototype.toString.call(start).match(/[\w$]+(?=\()/g));
+  const wrapped = [...variablesOf(start, new Set())].flatMap(([name, value]) =>
+    called.has(name) && typeof value === 'function' ? value : [],
+  );
+  const signatures = new Set([start, ...wrapped].flatMap(scopesOf).flatMap((scope) => (isOutermost(scope) ? [] : signatureOf(scope))));
+  sharedScopes.set(start, signatures);
+  return signatures;
+}
+
+/** By their names, without those of modules and of the `shared` scopes. @throws if they are unknown */
+export function variablesOf(run: Function, shared: ReadonlySet<string>): Map<string, unknown> {
   const variables = new Map<string, unknown>();
-  for (const { description, object } of scopesOf(run).toReversed()) {
-    if (['Global', 'Script', 'Module'].includes(description)) continue;
+  for (const scope of scopesOf(run).toReversed()) {
+    if (isOutermost(scope) || shared.has(signatureOf(scope))) continue;
+    const { object } = scope;
     for (const name of Object.getOwnPropertyNames(object)) {
       try {
         variables.set(name, object[name]);

@@ -38,6 +38,8 @@ export interface EntityCallOptions {
   readonly timeoutMs?: number;
   /** Calls of one entity with the same key take effect once within a day, and get the same outcome. Default: a new random key. */
   readonly idempotencyKey?: string;
+  /** Lets a crashed call that is repeated with its key differ from the asks and steps of its earlier tries. */
+  readonly force?: boolean;
 }
 
 export interface EntityStreamOptions extends EntityCallOptions {

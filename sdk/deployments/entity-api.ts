@@ -84,17 +84,19 @@ export function entityOf(scope: EntityScope, context: Context<Protocol>): Entity
     if (turn().isDeleted) throw afterDeletion();
     return turn();
   }
+  const turnId = (): string => hashOf(kind.description.name, id, scope.turn().id);
   const entity: Entity<unknown> = {
     id,
     get state() {
       return scope.state.value;
     },
     get turnId() {
-      return hashOf(kind.description.name, id, scope.turn().id);
+      scope.turn().hasUsedId = true;
+      return turnId();
     },
     once: method(scope, (name: string, compute: () => unknown) => {
       const open = turn();
-      return open.once(checked('the name of a step', name), compute, inputsOf(compute, kind.actor.start, own)) as never;
+      return open.once(checked('the name of a step', name), compute, () => inputsOf(compute, kind.actor.start, own)) as never;
     }),
     save: method(scope, (state) => {
       const bytes = encodeState(state);
@@ -119,8 +121,8 @@ export function entityOf(scope: EntityScope, context: Context<Protocol>): Entity
     get: (protocol, other) => refOf(scope, protocol, other),
   };
   const own = new Map<unknown, () => unknown>([
-    [entity, () => ({ id, turnId: entity.turnId, state: entity.state })],
-    [context, () => null],
+    [entity, () => ({ id, turnId: turnId(), state: entity.state })],
+    [context, () => ({})],
   ]);
   return entity;
 }

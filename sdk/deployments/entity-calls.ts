@@ -41,10 +41,10 @@ function checkedCall(
   payload: unknown,
   options: EntityCallOptions,
 ): QueuedCall & { key: string } {
-  const { timeoutMs = DEFAULT_ASK_MS, idempotencyKey: key = randomUUID() } = options;
+  const { timeoutMs = DEFAULT_ASK_MS, idempotencyKey: key = randomUUID(), force } = options;
   checkNames({ kind, id, message, idempotencyKey: key });
   if (!(timeoutMs > 0)) throw new GridError('BAD_REQUEST', 'expected a number above 0', { path: 'timeoutMs' });
-  return { message, encoded: encodePayload(payload, asJson), key, timeoutMs };
+  return { message, encoded: encodePayload(payload, asJson), key, force, timeoutMs };
 }
 
 function causeOfWait(transport: CallTransport): Promise<string | undefined> {

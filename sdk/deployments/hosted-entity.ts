@@ -256,15 +256,7 @@ export class HostedEntity {
     this.#unreportedLength += JSON.stringify(outcome).length + parts.bytes;
     if (outcome.type === 'crash') {
       this.#logCrash(`while it handled '${name}'`, outcome);
-      const { rethrown } = turn;
-      return void this.#endedTurns.push({
-        outcome,
-        ...(rethrown.length > 0 && { rethrown }),
-        ...turn.takeHistory(),
-        tells: [],
-        timers: [],
-        ...parts.end(),
-      });
+      return void this.#endedTurns.push({ ...turn.afterCrash(outcome), tells: [], timers: [], ...parts.end() });
     }
     const { reused, withdrawn } = turn.takeRequests();
     this.#endedTurns.push({

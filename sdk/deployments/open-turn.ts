@@ -1,26 +1,33 @@
-import { createHash } from 'node:crypto';
-
-import { failedKey, MAX_OPEN_ASKS, MAX_TURN_BYTES, MAX_TURN_EFFECTS, storedKey } from '#contract/deployments/limits.ts';
+import { failedKey, FORCE, MAX_OPEN_ASKS, MAX_TURN_BYTES, MAX_TURN_EFFECTS, storedKey } from '#contract/deployments/limits.ts';
 import type { Delivery, Outcome, Progress, Request, Send, Step, StepRequest, Turn } from '#contract/deployments/turns.ts';
 import { Refusal } from '#runtime/actor/errors.ts';
 import type { Host } from '#runtime/actor/host.ts';
 import { askAfterTell } from '#runtime/cluster/ask-graph.ts';
 
-import { computeStep, type RunningHandler } from './entity-context.ts';
+import type { RunningHandler } from './entity-context.ts';
 import { repeatedStep } from './entity-rules.ts';
-import { crashOf, errorOfAsk, errorOfRefusal, outcomeOfStep, thrownOf } from './failures.ts';
-import { HandledFailures } from './handled-failures.ts';
+import { errorOfAsk, errorOfRefusal, truncated } from './failures.ts';
+import { type Attempt, HandledOutcomes } from './handled-outcomes.ts';
 import { decodeValue } from './message-values.ts';
 import { leavesWork } from './pending-work.ts';
-import { type InOrder, ResultOrder } from './result-order.ts';
+import { type OrderedRequest, ResultOrder } from './result-order.ts';
 import { isSameOutput } from './schema-output.ts';
+import type { StepInputs } from './step-inputs.ts';
 import { type Audience, TurnParts } from './turn-parts.ts';
+import { TurnSteps } from './turn-steps.ts';
 
+const MAX_KEYS = 10 * MAX_OPEN_ASKS;
 const OUTPUT_KEY = '\noutput';
-const FORCE = '`corpgrid deployments retry NAME NUMBER --force`';
 
-/** An entity's own refusal has `thrown`. */
-const isNoResult = (outcome: Outcome): boolean => outcome.type === 'refusal' && outcome.code === 'NO_RESULT' && !outcome.thrown;
+/** The asks and steps of `start` are not compared between tries. */
+const UNORDERED: OrderedRequest = {
+  hasFailedBefore: () => true,
+  inOrder: () => Promise.resolve(),
+  computes: () => () => false,
+  failed() {},
+  wasRead() {},
+  keyedBefore: () => undefined,
+};
 
 export interface TurnHost {
   readonly host: Host;
@@ -38,6 +45,7 @@ export class OpenTurn {
   readonly audience: Audience;
   state: Uint8Array | undefined;
   isDeleted = false;
+  hasUsedId = false;
   /** The entity's `start` is running, whose asks depend on when the entity was last stopped. */
   isStarting = false;
   /** The record of the schema's output, until the first ask or step stores it. */
@@ -62,11 +70,13 @@ export class OpenTurn {
   readonly #awaited = new Map<string, (outcome: Outcome) => void>();
   /** How often the turn has made each ask, and begun each step. */
   readonly #counts = new Map<string, number>();
+  /** By entity, message and payload: the key of a crashed ask. An equal one continues from the steps of its turn. */
+  readonly #crashedAsks = new Map<string, string>();
   readonly #steps = new Map<string, Promise<unknown>>();
   readonly #requests: Request[] = [];
   readonly #stepRequests: StepRequest[] = [];
   readonly #reused: string[] = [];
-  readonly #failures = new HandledFailures();
+  readonly #outcomes = new HandledOutcomes();
   readonly #withdrawn: string[] = [];
   /** For each open ask, the function that starts its time limit again. */
   readonly #restarts = new Map<string, () => void>();
@@ -81,7 +91,7 @@ export class OpenTurn {
   readonly #onReport: (() => void)[] = [];
   #crashedWith: { readonly error: unknown } | undefined;
   #isOver = false;
-  #stateDigest: string | undefined;
+  #runner: TurnSteps | undefined;
 
   /** @param committed the state with which the turn begins */
   constructor(
@@ -101,7 +111,13 @@ export class OpenTurn {
       this.#onAnswered?.();
       progressed();
     };
-    this.#order = new ResultOrder({ scheduler: host.scheduler, hasPendingWork, onPause, fail: (error) => this.fail(error) });
+    this.#order = new ResultOrder({
+      scheduler: host.scheduler,
+      hasPendingWork,
+      onTaskEnd: () => this.#outcomes.endTask(),
+      onPause,
+      fail: (error) => this.fail(error),
+    });
     if (this.#isForced) this.#order.load('');
     const token = Symbol('turn');
     this.#isWarm = (ask) => {
@@ -134,9 +150,20 @@ export class OpenTurn {
     return this.hasRequests || this.state !== undefined || this.isDeleted || this.tells.length + this.timers.size > 0;
   }
 
-  /** After a crash, the keys of the failed asks and steps that its retry runs again. */
-  get rethrown(): string[] {
-    return this.#crashedWith === undefined ? [] : this.#failures.keysIn(this.#crashedWith.error);
+  /** What the retry of this turn needs to know of its crash. */
+  afterCrash(crash: Extract<Outcome, { type: 'crash' }>): Pick<Turn, 'outcome' | 'rethrown' | 'unusedReads' | 'hasUsedId' | 'history'> {
+    const { rethrown, unusedReads, replayed } = this.#outcomes.afterCrash(this.#crashedWith?.error, this.#isForced);
+    const history = this.#order.historyAfterCrash();
+    const note = this.#isForced
+      ? `the next try runs ${replayed} again`
+      : `a retry gets the same failure of ${replayed}, because the turn has gone on from it: \`--force\` discards that failure`;
+    return {
+      outcome: replayed === undefined ? crash : { ...crash, message: truncated(`${crash.message} (${note})`) },
+      ...(rethrown.length > 0 && { rethrown: rethrown.slice(-MAX_KEYS) }),
+      ...(this.hasUsedId && { hasUsedId: true }),
+      ...(unusedReads.length > 0 && { unusedReads: unusedReads.slice(-MAX_KEYS) }),
+      ...(history !== '' && { history }),
+    };
   }
 
   beginHandler(): RunningHandler {
@@ -209,12 +236,13 @@ export class OpenTurn {
       message: `${target} did not answer '${send.message}' within ${timeoutMs} ms`,
     } as const;
     if (!(timeoutMs > 0)) throw new Refusal(timeoutRefusal.code, timeoutRefusal.message);
-    if (this.#crashedWith !== undefined) throw new Error('the turn has crashed');
     const { isStarting } = this;
-    const key = this.#keyOf(`${isStarting ? '\nstart\n' : ''}${send.kind}\n${send.id}\n${send.message}\n${digest}`);
+    const name = `${isStarting ? '\nstart\n' : ''}${send.kind}\n${send.id}\n${send.message}\n${digest}`;
+    const key = this.#keyOf(name);
+    const continues = this.#crashedAsks.get(name);
+    this.#crashedAsks.delete(name);
     this.#reserveRequest(send.payload.length);
-    const inOrder = this.#begin(key, `the ask of ${target} '${send.message}'`);
-    this.#failures.followed(this.#failures.count, 'byEffect');
+    const { ordered, attempt } = this.#begin(key, `the ask of ${target} '${send.message}'`, `${send.kind}\n${send.message}`);
     this.#isHeldCurrent = false;
     const startTimer = () =>
       this.#host.scheduler.after(timeoutMs, () => {
@@ -225,13 +253,23 @@ export class OpenTurn {
       timer.cancel();
       timer = startTimer();
     });
-    const isWarm = this.#isWarm(`${send.kind}\n${send.message}`);
+    const isWarm = this.#isWarm(attempt.action);
     const handled = this.#answers.get(failedKey(key));
     if (handled !== undefined) this.#answers.set(key, handled);
-    const request: Request = { ...send, key, ...(!isStarting && { byPayload: true }), ...(isWarm && { isWarm }) };
-    const outcome = await this.#request(key, send.payload.length, () => this.#requests.push(request), inOrder);
+    const request: Request = {
+      ...send,
+      key,
+      ...(!isStarting && { byPayload: true }),
+      ...(isWarm && { isWarm }),
+      ...(continues && { continues }),
+    };
+    const outcome = await this.#request(key, send.payload.length, () => this.#requests.push(request), ordered);
     timer.cancel();
     this.#restarts.delete(key);
+    if ('isRead' in outcome) {
+      this.#outcomes.read(attempt, key);
+      ordered.wasRead();
+    }
     if (outcome.type === 'reply') return decodeValue(outcome.value);
     const error = errorOfAsk(target, send.message, outcome);
     // A withdrawn ask was never sent, and an entity's lasting refusal is stored already.
@@ -239,18 +277,23 @@ export class OpenTurn {
       outcome.type !== 'refusal' ||
       outcome.isTransient ||
       (outcome.thrown === undefined && ['MAILBOX_FULL', 'ASK_CYCLE', 'ASK_TIMEOUT'].includes(outcome.code));
-    if (isLost && !isStarting) this.#failures.add(failedKey(key), error, outcome);
+    if (isLost && !isStarting) this.#outcomes.failed(attempt, failedKey(key), error, outcome);
+    if (isLost && !(outcome.type === 'refusal' && outcome.code === timeoutRefusal.code)) {
+      attempt.ended = 'failed';
+      ordered.failed();
+    }
+    if (outcome.type === 'crash' && !isStarting) this.#crashedAsks.set(name, continues ?? key);
     throw error;
   }
 
   /**
    * Resolves to a copy of the stored result, so that the first run of the turn sees the same value as a later one.
    *
-   * @param inputs see `inputsOf`
+   * @param inputs reads the current inputs of `compute`
    */
-  async once(name: string, compute: () => unknown, inputs: string | undefined): Promise<unknown> {
+  async once(name: string, compute: () => unknown, inputs: () => StepInputs): Promise<unknown> {
     if (this.#steps.has(name)) throw repeatedStep(name);
-    const result = this.#runStep(name, compute, inputs);
+    const result = (this.#runner ??= this.#newRunner()).run(name, compute, inputs);
     this.#steps.set(name, result);
     try {
       return await result;
@@ -302,16 +345,12 @@ export class OpenTurn {
     this.#order.close();
   }
 
-  takeHistory(): Pick<Turn, 'history'> {
-    const history = this.#order.takeHistory();
-    return history === '' ? {} : { history };
-  }
-
   takeRequests(): Pick<NonNullable<Progress['open']>, 'requests' | 'reused' | 'withdrawn' | 'steps' | 'history'> {
     const requests = this.#requests.splice(0);
     const steps = this.#stepRequests.splice(0);
     const reused = this.#reused.splice(0);
     const withdrawn = this.#withdrawn.splice(0);
+    const history = this.#order.history.take(false);
     for (const { payload } of requests) this.bytes -= payload.length;
     for (const { outcome } of steps) this.bytes -= outcome?.type === 'reply' ? outcome.value.length : 0;
     for (const resume of this.#onReport.splice(0)) resume();
@@ -320,19 +359,24 @@ export class OpenTurn {
       ...(reused.length > 0 && { reused }),
       ...(withdrawn.length > 0 && { withdrawn }),
       ...(steps.length > 0 && { steps }),
-      ...this.takeHistory(),
+      ...(history !== '' && { history }),
     };
   }
 
   /** Stores what has led to an ask or a step, before that takes effect. */
-  #begin(key: string, name: string): InOrder {
-    // The asks and steps of `start` are not compared between tries.
-    const inOrder = this.isStarting ? () => Promise.resolve() : this.#order.begin(key, name, () => this.#held.has(key));
-    if (this.#crashedWith !== undefined) return inOrder;
+  #begin(key: string, name: string, action: string): { readonly ordered: OrderedRequest; readonly attempt: Attempt } {
+    if (this.#crashedWith !== undefined) throw new Error('the turn has crashed');
+    const ordered = this.isStarting ? UNORDERED : this.#order.begin(key, name, () => this.#held.has(key));
+    if (ordered === undefined) throw this.#differs(name);
     if (this.output !== undefined && !this.isStarting) void this.#storeOutput(this.output);
-    this.#order.keepEvents();
-    this.#stepRequests.push(...this.#failures.take());
-    return inOrder;
+    this.#stepRequests.push(...this.#outcomes.take());
+    return { ordered, attempt: this.#outcomes.begin(name, action) };
+  }
+
+  /** Ends a tentative try. */
+  #differs(name: string): Error {
+    this.#order.history.rejectTentative();
+    return this.#abort(`without the timeouts of its earlier tries, the turn differs from them at ${name}: the next try repeats those`);
   }
 
   async #storeOutput(value: string): Promise<void> {
@@ -341,56 +385,38 @@ export class OpenTurn {
     const request = { key: OUTPUT_KEY, step: 'output', outcome: { type: 'reply', value }, ofStart: true } as const;
     const stored = await this.#request(storedKey(OUTPUT_KEY), value.length, () => this.#stepRequests.push(request));
     if (this.#isForced || stored.type !== 'reply' || isSameOutput(stored.value, value)) return;
-    const fix = `compute times and random values in \`entity.once\`, or accept the difference with ${FORCE}`;
+    const fix = `compute times and random values in \`entity.once\`, or ${FORCE}`;
     this.#abort(`the schema's output differs from that of an earlier try, and was not restored: ${fix}`);
   }
 
-  async #runStep(step: string, compute: () => unknown, inputs: string | undefined): Promise<unknown> {
-    const key = this.#keyOf(`\nstep\n${step}`);
-    this.#reserveRequest(0);
-    const inOrder = this.#begin(key, `the step '${step}'`);
-    const failuresBefore = this.#failures.count;
-    let outcome: Outcome;
-    try {
-      outcome = await this.#outcomeOfStep({ key, step, ...(this.isStarting && { ofStart: true }) }, compute, inputs, inOrder);
-    } catch (error) {
-      this.#failures.followed(failuresBefore, 'byFailure');
-      await inOrder();
-      this.#failures.add(key, error, { ...crashOf(error), stack: '', ...thrownOf(error) });
-      throw error;
-    }
-    this.#failures.followed(failuresBefore, outcome.type === 'crash' ? 'byFailure' : 'byEffect');
-    if (outcome.type === 'reply') {
-      const isCurrent = outcome.state === this.#digestOfState() || (inputs !== undefined && outcome.inputs === inputs);
-      if (isCurrent || this.#isForced) return decodeValue(outcome.value);
-      const fix = `discard the message, or use the step's result anyway with ${FORCE}`;
-      throw this.#abort(`the step '${step}' may depend on a state that other turns have changed since: ${fix}`);
-    }
-    if (outcome.type !== 'crash') throw Object.assign(new TypeError(outcome.message), { path: outcome.path });
-    const error = decodeValue(outcome.thrown ?? '') ?? new Error(outcome.message);
-    this.#failures.add(key, error, outcome);
-    throw error;
+  #newRunner(): TurnSteps {
+    return new TurnSteps({
+      committed: this.#committed,
+      isForced: this.#isForced,
+      outcomes: this.#outcomes,
+      begin: (step, action) => {
+        const key = this.#keyOf(`\nstep\n${step}`);
+        this.#reserveRequest(0);
+        return { request: { key, step, ...(this.isStarting && { ofStart: true }) }, ...this.#begin(key, `the step '${step}'`, action) };
+      },
+      lookUp: (request) => this.#request(request.key, 0, () => this.#stepRequests.push(request)),
+      store: (...args) => this.#store(...args),
+      hasCrashed: () => this.#crashedWith !== undefined,
+      hasUsedId: () => this.hasUsedId,
+      noteDifference: (name) => {
+        if (this.#order.history.isTentative) throw this.#differs(name);
+      },
+      abort: (message) => this.#abort(message),
+    });
   }
 
-  /** Resolves to the stored outcome, and computes it first if there is none. */
-  async #outcomeOfStep(
-    request: StepRequest & { step: string },
-    compute: () => unknown,
-    inputs: string | undefined,
-    inOrder: InOrder,
-  ): Promise<Outcome> {
-    const { key, step } = request;
-    const known = await this.#request(key, 0, () => this.#stepRequests.push({ key, step }), inOrder);
-    if (known.type !== 'refusal') return known;
-    if (this.#crashedWith !== undefined) throw new Error('the turn has crashed');
-    const encoded = outcomeOfStep(step, await computeStep(step, compute));
-    const outcome = encoded.type === 'reply' ? { ...encoded, state: this.#digestOfState(), ...(inputs && { inputs }) } : encoded;
+  async #store(request: StepRequest, outcome: Outcome, ordered: OrderedRequest): Promise<Outcome> {
     const bytes = outcome.type === 'reply' ? outcome.value.length : 0;
     // The step has taken effect, so its result waits for room instead of failing.
     while (this.bytes + bytes > MAX_TURN_BYTES && this.#stepRequests.length > 0)
       await new Promise<void>((resolve) => void this.#onReport.push(resolve));
     this.bytes += bytes;
-    return this.#request(storedKey(key), bytes, () => this.#stepRequests.push({ ...request, outcome }), inOrder);
+    return this.#request(storedKey(request.key), bytes, () => this.#stepRequests.push({ ...request, outcome }), ordered);
   }
 
   /** Crashes the turn at once. The handler must not take the error for the failure of an ask or a step, and compensate it. */
@@ -401,12 +427,6 @@ export class OpenTurn {
     return error;
   }
 
-  #digestOfState(): string {
-    return (this.#stateDigest ??= createHash('sha256')
-      .update(this.#committed ?? '')
-      .digest('base64url'));
-  }
-
   #keyOf(name: string): string {
     const count = (this.#counts.get(name) ?? 0) + 1;
     this.#counts.set(name, count);
@@ -414,10 +434,9 @@ export class OpenTurn {
   }
 
   /** Resolves to the answer with this key. `send` is called unless an earlier run of the turn has received it. */
-  #request(key: string, reservedBytes: number, send: () => void, inOrder?: InOrder): Promise<Outcome> {
+  #request(key: string, reservedBytes: number, send: () => void, ordered?: OrderedRequest): Promise<Outcome> {
     return new Promise((resolve) => {
-      const settle = (outcome: Outcome): void =>
-        resolve(inOrder === undefined || isNoResult(outcome) ? outcome : inOrder().then(() => outcome));
+      const settle = (outcome: Outcome): void => resolve(ordered?.inOrder().then(() => outcome) ?? outcome);
       const known = this.#answers.get(key);
       if (known !== undefined) {
         this.bytes -= reservedBytes;

@@ -1,65 +1,72 @@
+import { FORCE } from '#contract/deployments/limits.ts';
 import type { Host } from '#runtime/actor/host.ts';
 
 import { hashOf } from './exact-values.ts';
+import { type Wait, WaitHistory } from './wait-history.ts';
 
 /**
  * Lets the concurrent branches of a retry interleave as in its earlier tries, so that a race has the same winner.
  *
- * The waits of a turn are its asks, steps and timers. Their history is a list of events: `+ID` when a wait begins, and `-ID` when the handler
- * gets its result or failure. Each report stores it, from the moment when two waits overlap.
- *
- * In a retry, a wait does not end before those that ended before it. If one of these has not begun yet, the retry may have left it out or
- * may ask in another order. So it counts only if the two waits overlapped, and only while something could still lead to it.
+ * A wait does not end before those that ended before it. If one of these has not begun yet, the retry may have left it out or may ask in
+ * another order. So it counts only if it is no read, if the two waits overlapped, and while something could still lead to it.
  */
 
 const POLL_MS = 20;
 /** Further timers of a turn fire in their own order. */
 const MAX_TIMERS = 2_000;
 
-interface Wait {
-  readonly id: string;
+interface OwnWait extends Wait {
   /** For error messages. */
   readonly name: string;
-  readonly isTimer: boolean;
   /** It cannot end by itself: a timer that was cleared, or an ask that the coordinator holds. */
   readonly isBlocked: () => boolean;
+  /** It is a step that is being computed, so its earlier end does not count. The number of the turn's ends before that. */
+  computesAfter?: number;
   deliver?: () => void;
 }
 
-/** Call it when an ask or a step has its outcome. It resolves when the handler may get that. */
-export type InOrder = () => Promise<void>;
+/** An ask or a step. */
+export interface OrderedRequest {
+  readonly hasFailedBefore: () => boolean;
+  /** Call it when the outcome is known. It resolves when the handler may get that. */
+  readonly inOrder: () => Promise<void>;
+  /** Call it when a step begins to compute. The result tells whether another wait has ended since. */
+  readonly computes: () => () => boolean;
+  /** @param digests of a step's state and inputs, if an outside service may know its request by the turn's id */
+  readonly failed: (digests?: string) => void;
+  readonly wasRead: () => void;
+  /** The first such digests of an earlier try. */
+  readonly keyedBefore: () => string | undefined;
+}
 
 interface OrderHost {
   readonly scheduler: Host['scheduler'];
   readonly hasPendingWork: () => boolean;
+  /** The task in which the handler has got an outcome is over. */
+  readonly onTaskEnd: () => void;
   /** No further result can be delivered for now. */
   readonly onPause: () => void;
   readonly fail: (error: unknown) => void;
 }
 
-const timerId = (ms: number, count: number): string => `t${Math.round(ms)}.${count}`;
-
 export class ResultOrder {
+  readonly history = new WaitHistory();
   /** Results are being delivered, so the turn may yet make requests. */
   isDelivering = false;
   readonly #host: OrderHost;
-  /** The waits that have begun and not ended, by their ids. */
-  readonly #open = new Map<string, Wait>();
-  /** Those of them that have a result, in the order of their earlier ends. */
-  readonly #ready: Wait[] = [];
-  readonly #timerCounts = new Map<number, number>();
+  #begun = new Map<string, OwnWait>();
+  readonly #open = new Set<OwnWait>();
+  /** The open waits that have an outcome, in the order of their earlier ends. */
+  readonly #ready: OwnWait[] = [];
   #timers = 0;
-  #unstored: string[] = [];
-  /** How many of them precede an ask or a step. */
-  #kept = 0;
-  #hasOverlap = false;
-  #earlier: readonly string[] | undefined;
-  readonly #endedEarly = new Set<string>();
-  #positions = new Map<string, number>();
-  /** The position in `#earlier` after the last end that was repeated. */
+  #ends = 0;
+  #lastTimerEnd = 0;
+  #cause = '';
+  /** The position in the earlier events after the last end that was repeated. */
   #next = 0;
   #isEnding = false;
   #isClosed = false;
+  #hasRepeatedTimeout = false;
   /** The earlier wait that has not begun, and for which the first result is kept back. */
   #missing: string | undefined;
   /** That wait, if a new timer has overtaken the result meanwhile. */
@@ -75,56 +82,59 @@ export class ResultOrder {
   }
 
   get hasOpenRequests(): boolean {
-    return [...this.#open.values()].some(({ isTimer }) => !isTimer);
+    return [...this.#open].some(({ isTimer }) => !isTimer);
   }
 
-  /** Why the turn cannot continue, if that is its order. */
+  /** What the turn waits for, if that is not its handler. */
   get obstacle(): Error | undefined {
-    if (this.#missing === undefined) return undefined;
-    return new Error(
-      `the retried turn has not repeated an ask or a step that ended before ${this.#ready[0]?.name} in an earlier try: ` +
-        'make each decision in `entity.once`, or accept another order with `corpgrid deployments retry NAME NUMBER --force`',
-    );
+    const open = this.#isEnding ? [...this.#open].find(({ isTimer }) => !isTimer) : undefined;
+    if (open !== undefined)
+      return new Error(`its handler has ended, but the turn waits for ${open.name}: give that a time limit of its own`);
+    return this.#missing === undefined ? undefined : this.#errorOfOrder();
+  }
+
+  #errorOfOrder(): Error {
+    const cause = `the retried turn has not repeated an ask or a step that ended before ${this.#ready[0]?.name} in an earlier try`;
+    return new Error(`${cause}: make each decision in \`entity.once\`, or ${FORCE}`);
   }
 
   /** Takes the history of the earlier tries. Only the first call counts. */
   load(history: string): void {
-    if (this.#earlier !== undefined) return;
-    // Only timers and asks that have timed out can have ended by now.
-    this.#earlier = history.split(' ').filter((event) => !this.#endedEarly.has(event));
-    this.#positions = new Map(this.#earlier.map((event, at) => [event, at] as const).toReversed());
+    if (this.history.earlier !== undefined) return;
+    const begun = [...this.#begun.values()];
+    this.history.load(history, begun);
+    this.#begun = new Map(begun.map((wait) => [wait.id, wait]));
   }
 
-  /** Call it when an ask or a step is about to take effect, which may follow from any event so far. */
-  keepEvents(): void {
-    this.#kept = this.#unstored.length;
-  }
-
-  /** The events to store. A timer's end is left out until an effect follows it, so that a retry can succeed where a try has timed out. */
-  takeHistory(): string {
-    if (!this.#hasOverlap) return '';
-    const timerAt = this.#unstored.findIndex((event, at) => at >= this.#kept && event.startsWith('-t'));
-    const lastEnd = this.#unstored.findLastIndex((event, at) => event.startsWith('-') && (timerAt < 0 || at < timerAt));
-    const events = this.#unstored.splice(0, lastEnd + 1).filter((event) => !this.#positions.has(event));
-    this.#kept = 0;
-    return events.map((event) => `${event} `).join('');
-  }
-
-  /** Begins an ask or a step. */
-  begin(key: string, name: string, isHeld: () => boolean): InOrder {
-    const wait = this.#begin({ id: hashOf(key).slice(0, 12), name, isTimer: false, isBlocked: isHeld });
-    return () => new Promise((resolve) => this.#add(wait, resolve));
+  /** Returns undefined if the try is tentative, and this request would make it differ from the earlier ones. */
+  begin(key: string, name: string, isHeld: () => boolean): OrderedRequest | undefined {
+    const wait: OwnWait = { id: hashOf(key).slice(0, 12), name, isTimer: false, isBlocked: isHeld };
+    if (!this.#begin(wait)) return undefined;
+    return {
+      hasFailedBefore: () => this.history.hasFailedBefore(wait.id),
+      inOrder: () => new Promise((resolve) => this.#add(wait, resolve)),
+      computes: () => {
+        wait.computesAfter = this.#ends;
+        return () => this.#ends !== wait.computesAfter;
+      },
+      failed: (digests) => {
+        this.history.add('x', wait);
+        if (digests !== undefined) this.history.addKeyed(wait, digests);
+      },
+      wasRead: () => this.history.add('r', wait),
+      keyedBefore: () => this.history.keyedBefore(wait),
+    };
   }
 
   /** Begins a timer. When that is due, give its callback to the result. */
   beginTimer(ms: number, isCleared: () => boolean): (callback: () => void) => void {
     if ((this.#timers += 1) > MAX_TIMERS) return (callback) => callback();
-    const count = (this.#timerCounts.get(Math.round(ms)) ?? 0) + 1;
-    this.#timerCounts.set(Math.round(ms), count);
-    const wait = this.#begin({ id: timerId(ms, count), name: `a timer of ${ms} ms`, isTimer: true, isBlocked: isCleared });
+    const id = this.history.timerId(this.#cause, Math.round(ms));
+    const wait: OwnWait = { id, name: `a timer of ${ms} ms`, isTimer: true, isBlocked: isCleared };
+    this.#begin(wait);
     return (callback) => {
       // An unknown timer may be the one that leads to the missing wait.
-      if (this.#positions.has(`+${wait.id}`) && !this.#isEnding) return this.#add(wait, () => isCleared() || callback());
+      if (this.history.positionOf('+', wait) !== undefined && !this.#isEnding) return this.#add(wait, () => isCleared() || callback());
       this.#overtaken ??= this.#missing;
       this.#end(wait);
       callback();
@@ -137,43 +147,54 @@ export class ResultOrder {
     if (!this.isDelivering && this.#ready.length > 0) this.#resume();
   }
 
-  /** The turn has ended, so nothing waits any more. */
+  /** The turn has ended or crashed, so nothing waits any more. */
   close(): void {
     this.#isClosed = true;
     this.finish();
   }
 
-  #begin(wait: Wait): Wait {
-    this.#hasOverlap ||= this.#open.size > 0;
-    if (!this.#hasOverlap) this.#kept = this.#unstored.length = 0;
-    this.#open.set(wait.id, wait);
-    this.#unstored.push(`+${wait.id}`);
-    return wait;
+  /** The last events of a turn that has crashed. A step that has outlasted a timer and the turn counts as timed out. */
+  historyAfterCrash(): string {
+    for (const wait of this.#open)
+      if (wait.deliver === undefined && (wait.computesAfter ?? Infinity) < this.#lastTimerEnd) this.history.add('x', wait);
+    if (this.#hasRepeatedTimeout) this.history.suggestTentative();
+    return this.history.take(true);
   }
 
-  #end({ id }: Wait): void {
-    this.#open.delete(id);
-    if (this.#earlier === undefined) this.#endedEarly.add(`-${id}`);
-    if (!this.#isClosed) this.#unstored.push(`-${id}`);
+  #begin(wait: OwnWait): boolean {
+    if (!this.history.begin(wait, this.#open.size > 0)) return false;
+    this.#begun.set(wait.id, wait);
+    this.#open.add(wait);
+    return true;
   }
 
-  #endOf({ id }: Wait): number {
-    return this.#positions.get(`-${id}`) ?? Infinity;
+  #end(wait: OwnWait): void {
+    this.#open.delete(wait);
+    if (this.#isClosed) return;
+    this.history.add('-', wait);
+    this.#ends += 1;
+    if (wait.isTimer) this.#lastTimerEnd = this.#ends;
+    else this.#cause = wait.id.slice(0, 6);
   }
 
-  #add(wait: Wait, deliver: () => void): void {
+  /** A new wait has no place in the earlier order, and is not kept back. */
+  #endOf(wait: Wait): number {
+    return this.history.positionOf('-', wait) ?? (this.history.positionOf('+', wait) === undefined ? -1 : Infinity);
+  }
+
+  #add(wait: OwnWait, deliver: () => void): void {
     wait.deliver = deliver;
-    const isBefore = (one: Wait): boolean => this.#endOf(one) <= this.#endOf(wait);
-    this.#ready.splice(this.#ready.findLastIndex(isBefore) + 1, 0, wait);
+    this.#ready.splice(this.#ready.findLastIndex((one) => this.#endOf(one) <= this.#endOf(wait)) + 1, 0, wait);
     if (!this.isDelivering) this.#resume();
   }
 
   /** Each result gets a task of its own, in which its branch runs until it waits. */
   #resume(): void {
-    const { scheduler, onPause, fail } = this.#host;
+    const { scheduler, onTaskEnd, onPause, fail } = this.#host;
     this.#poll?.cancel();
     this.isDelivering = true;
     scheduler.yieldThen(() => {
+      onTaskEnd();
       const [first] = this.#ready;
       this.#missing = undefined;
       if (first === undefined || (!this.#isClosed && this.#mustWait(first))) {
@@ -193,25 +214,36 @@ export class ResultOrder {
     });
   }
 
-  #mustWait(wait: Wait): boolean {
-    const earlier = this.#earlier ?? [];
-    const begin = this.#positions.get(`+${wait.id}`) ?? Infinity;
+  /** Whether `wait` must not end before this one, which has begun. */
+  #precedes(other: OwnWait, wait: OwnWait): boolean {
+    if (!this.#open.has(other) || other.isBlocked()) return false;
+    if (other.isTimer) return !this.#isEnding;
+    // What runs again may take longer this time.
+    return other.computesAfter === undefined && !(wait.isTimer && this.history.hasFailedBefore(other.id));
+  }
+
+  #mustWait(wait: OwnWait): boolean {
+    const { earlier = [] } = this.history;
+    const begin = this.history.positionOf('+', wait) ?? Infinity;
     let missing: string | undefined;
     for (let at = this.#next; at < Math.min(earlier.length, this.#endOf(wait)); at++) {
       const id = earlier[at]?.startsWith('-') ? earlier[at]?.slice(1) : undefined;
       if (id === undefined) continue;
-      const other = this.#open.get(id);
-      if (other?.isBlocked() === false && !(other.isTimer && this.#isEnding)) return true;
-      if (other === undefined && at > begin && !id.startsWith('t')) missing ??= id;
+      const other = this.#begun.get(id);
+      if (other !== undefined && this.#precedes(other, wait)) {
+        this.#hasRepeatedTimeout ||= other.isTimer && !wait.isTimer;
+        return true;
+      }
+      if (other === undefined && at > begin && !id.startsWith('t') && this.history.positionOf('r', { id }) === undefined) missing ??= id;
     }
     // What followed this timer in the earlier try has come without it, so now the timer may belong to the branch of the missing wait.
-    const isReplaced = wait.isTimer && this.#ready.some(({ id }) => (this.#positions.get(`+${id}`) ?? 0) > this.#endOf(wait));
+    const isReplaced = wait.isTimer && this.#ready.some((one) => (this.history.positionOf('+', one) ?? 0) > this.#endOf(wait));
     if (missing === undefined || isReplaced) return false;
     this.#missing = missing;
-    const mayEnd = (one: Wait): boolean => !one.isTimer && one.deliver === undefined && !one.isBlocked();
-    if (!this.#isEnding && ([...this.#open.values()].some(mayEnd) || this.#host.hasPendingWork())) return true;
+    const mayEnd = (one: OwnWait): boolean => !one.isTimer && one.deliver === undefined && !one.isBlocked();
+    if (!this.#isEnding && ([...this.#open].some(mayEnd) || this.#host.hasPendingWork())) return true;
     // The handler may have taken the wait for a timeout.
-    if (this.#overtaken === missing) this.#host.fail(this.obstacle);
+    if (this.#overtaken === missing) this.#host.fail(this.#errorOfOrder());
     this.#missing = undefined;
     return false;
   }

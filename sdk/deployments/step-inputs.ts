@@ -1,50 +1,90 @@
 import { types } from 'node:util';
 
-import { variablesOf } from './closure-variables.ts';
-import { classOf, digestOf } from './exact-values.ts';
+import { sharedScopesOf, variablesOf } from './closure-variables.ts';
+import { classOf, hashOf } from './exact-values.ts';
 
 /**
- * Other turns may change the state before a turn is retried. A recorded step still holds if its inputs are the same: the values of the
- * variables that its function names, and of those that the functions among them name. So it does not matter how the state has reached them.
+ * The inputs of a step are the values of the variables that its function names, and of those that the functions among them name. They tell
+ * whether a recorded result still holds, however the state has reached them.
  */
 
 /** Larger inputs count as unknown. A part is a value, or 100 bytes of one. */
-const MAX_PARTS = 10_000;
+const MAX_PARTS = 5_000;
 const FUNCTION_PARTS = 200;
-/** A name that is no property, with the properties that follow it. Words in strings and comments only add inputs. */
-const PATH = /(?<![\p{ID_Continue}$])(?<!(?<!\.\.)\.)[\p{ID_Start}$_][\p{ID_Continue}$]*(?:\??\.[\p{ID_Start}$_][\p{ID_Continue}$]*)*/gu;
+const NAME = String.raw`[\p{ID_Start}$_][\p{ID_Continue}$]*`;
+/** Comments and strings. Templates and what may be a regular expression are matched so that their quotes open no string. */
+const TEXT = /\/\/.*|\/\*[^]*?\*\/|'(?:\\.|[^'\\\n])*'|"(?:\\.|[^"\\\n])*"|(`(?:\\[^]|[^`\\])*`|\/(?:\\.|[^/\\\n])+\/)/g;
+const TEXT_OF_TEMPLATE = /^`[^$]*|[^}{$]*`$/g;
+const KEY = new RegExp(String.raw`(?<=[{,]\s*)${NAME}\s*:`, 'gu');
+/** A name that is no property, with the properties and indexes that follow it. */
+const PATH = new RegExp(String.raw`(?<![\p{ID_Continue}$])(?<!(?<!\.\.)\.)(?=(${NAME}(?:\??\.${NAME}|\[(?:${NAME}|\d+)\])*))`, 'gu');
+const PRIVATE_FIELDS = /\[native code]|#\w|WeakMap|[pP]rivateField/;
 
 /** The entity's own objects, and the data that a step can read from each. */
 export type OwnObjects = ReadonlyMap<unknown, () => unknown>;
 
+export interface StepInputs {
+  /** A digest for each path that the function names, such as `order.total`. Undefined if the value is unknown. */
+  readonly values: ReadonlyMap<string, string | undefined>;
+  /** Of the function and all values. */
+  readonly digest: string | undefined;
+}
+
 const isPlain = (value: unknown): value is Record<string, unknown> =>
   typeof value === 'object' && value !== null && !types.isProxy(value) && ['Object', 'Array'].includes(classOf(value));
 
-class Inputs {
-  readonly parts: unknown[] = [];
-  readonly #shared: ReadonlyMap<string, unknown>;
+export const sourceOf = (run: unknown): string => (typeof run === 'function' ? Function.prototype.toString.call(run) : '');
+
+/** Whether a function's code may have a variable of its own with this name, which hides the captured one. */
+function declares(code: string, name: string): boolean {
+  const word = String.raw`(?<![\w$])${name.replaceAll('$', String.raw`\$`)}(?![\w$])`;
+  return new RegExp(String.raw`\b(?:const|let|var|function|catch)\b[^=;]*${word}|${word}[^;=]*=>`).test(code);
+}
+
+class Reader {
+  readonly #shared: ReadonlySet<string>;
   readonly #own: OwnObjects;
   readonly #seen = new Set<unknown>();
+  #parts: string[] = [];
   #size = 0;
 
-  constructor(shared: ReadonlyMap<string, unknown>, own: OwnObjects) {
-    this.#shared = shared;
+  constructor(start: Function, own: OwnObjects) {
+    this.#shared = sharedScopesOf(start);
     this.#own = own;
   }
 
-  /** @throws for a value whose contents are unknown */
-  add(given: unknown): void {
-    const value = this.#dataOf(given);
-    const length = typeof value === 'string' ? value.length : ArrayBuffer.isView(value) ? value.byteLength : 0;
-    this.#size += typeof value === 'function' ? FUNCTION_PARTS : 1 + length / 100;
-    if (this.#size > MAX_PARTS) throw new RangeError('too many inputs');
-    if (Object(value) !== value || ArrayBuffer.isView(value) || types.isDate(value) || types.isRegExp(value)) this.parts.push(value);
-    else if (this.#seen.has(value)) this.parts.push('seen');
-    else {
-      this.#seen.add(value);
-      if (typeof value === 'function') this.#addFunction(value);
-      else for (const part of this.#contentsOf(value)) this.add(part);
-      this.parts.push('end');
+  /** The paths that a function names, with their values. @throws if those are unknown */
+  *namedBy(run: Function): Generator<readonly [string, unknown]> {
+    if (types.isProxy(run) || run.name.startsWith('bound ')) throw new TypeError('the receiver of a function is unknown');
+    const withoutText = (_text: string, kept = ''): string => ` ${kept.startsWith('`') ? kept.replaceAll(TEXT_OF_TEMPLATE, ' ') : kept} `;
+    const code = sourceOf(run).replaceAll(TEXT, withoutText).replaceAll(KEY, ' ');
+    const variables = variablesOf(run, this.#shared);
+    for (const path of new Set(Array.from(code.matchAll(PATH), (match) => match[1] ?? ''))) {
+      const [name = '', ...keys] = path.split(/\??\.|(?=\[)/);
+      // The fields of an instance are read with the instance.
+      if (name === 'this' && !code.trimStart().startsWith('class')) yield [path, new WeakSet()];
+      if (!variables.has(name)) continue;
+      let value = variables.get(name);
+      for (const given of keys) {
+        const index = given.startsWith('[') ? given.slice(1, -1) : undefined;
+        const key = index === undefined || /^\d/.test(index) ? (index ?? given) : !declares(code, index) && variables.get(index);
+        const data = this.#dataOf(value);
+        const field = isPlain(data) && (typeof key === 'string' || typeof key === 'number') && Object.getOwnPropertyDescriptor(data, key);
+        if (!field || !('value' in field)) break;
+        value = field.value;
+      }
+      yield [path, value];
+    }
+  }
+
+  digestOf(value: unknown): string | undefined {
+    this.#parts = [];
+    this.#seen.clear();
+    try {
+      this.#add(value);
+      return hashOf(this.#parts).slice(0, 12);
+    } catch {
+      return undefined;
     }
   }
 
@@ -52,48 +92,61 @@ class Inputs {
     return this.#own.has(value) ? this.#own.get(value)?.() : value;
   }
 
-  #contentsOf(value: unknown): Iterable<unknown> {
-    if (types.isMap(value) || types.isSet(value)) return value;
-    if (value instanceof URL) return [value.href];
-    if (types.isNativeError(value)) return [value.message];
-    if (!isPlain(value)) throw new TypeError('an instance may have private fields');
-    return Object.entries(Object.getOwnPropertyDescriptors(value)).flatMap(([key, field]) => [
-      key,
-      Reflect.get(field, 'get') ?? field.value,
-    ]);
+  #addText(text: string): void {
+    this.#size += 1 + text.length / 100;
+    if (this.#size > MAX_PARTS) throw new RangeError('too many inputs');
+    this.#parts.push(text);
   }
 
-  #addFunction(run: Function): void {
-    const paths = new Set(Function.prototype.toString.call(run).match(PATH));
-    const variables = variablesOf(run);
-    for (const path of paths) {
-      const [name = '', ...keys] = path.split(/\??\./);
-      if (name === 'this' || run.name.startsWith('bound ')) throw new TypeError('the receiver of a function is unknown');
-      let value = variables.get(name);
-      if (!variables.has(name) || (this.#shared.has(name) && Object.is(this.#shared.get(name), value))) continue;
-      for (const key of keys) {
-        const data = this.#dataOf(value);
-        const field = isPlain(data) ? Object.getOwnPropertyDescriptor(data, key) : undefined;
-        if (field === undefined || !('value' in field)) break;
-        value = field.value;
-      }
-      this.parts.push(path);
-      this.add(value);
+  /** @throws for a value whose contents are unknown */
+  #add(given: unknown): void {
+    if (Object(given) !== given) return this.#addText(`${typeof given} ${String(given)}`);
+    if (this.#seen.has(given)) return this.#addText('seen');
+    this.#seen.add(given);
+    const value = this.#dataOf(given) as object;
+    if (typeof value === 'function') {
+      this.#size += FUNCTION_PARTS;
+      this.#addText(sourceOf(value));
+      for (const [, named] of this.namedBy(value)) this.#add(named);
+    } else if (isPlain(value)) this.#addFields(value);
+    else if (types.isMap(value) || types.isSet(value)) for (const part of value) this.#add(part);
+    else if (ArrayBuffer.isView(value))
+      this.#addText(Buffer.from(value.buffer, value.byteOffset, Math.min(value.byteLength, 100 * MAX_PARTS)).toString('latin1'));
+    else if (types.isDate(value)) this.#add(value.getTime());
+    else if (types.isRegExp(value) || types.isNativeError(value) || value instanceof URL) this.#addText(value.toString());
+    else this.#addInstance(value);
+    this.#addText('end');
+  }
+
+  #addFields(value: object): void {
+    for (const key of Reflect.ownKeys(value)) {
+      const field = Reflect.getOwnPropertyDescriptor(value, key) ?? {};
+      this.#parts.push(String(key));
+      this.#add(Reflect.get(field, 'get') ?? field.value);
     }
+  }
+
+  #addInstance(value: object): void {
+    if (types.isProxy(value)) throw new TypeError('a proxy hides its contents');
+    for (
+      let type = Reflect.getPrototypeOf(value);
+      type !== null && Reflect.getPrototypeOf(type) !== null;
+      type = Reflect.getPrototypeOf(type)
+    ) {
+      if (PRIVATE_FIELDS.test(sourceOf(type.constructor))) throw new TypeError('an instance has private fields');
+      this.#add(type.constructor);
+    }
+    this.#addFields(value);
   }
 }
 
-/**
- * A digest of what a step can read of its entity and turn, or undefined if that is unknown.
- *
- * @param start the variables that it sees belong to the module, and are left out
- */
-export function inputsOf(compute: () => unknown, start: Function, own: OwnObjects): string | undefined {
+/** @param start the variables that it sees belong to the module, and are left out */
+export function inputsOf(compute: () => unknown, start: Function, own: OwnObjects): StepInputs {
   try {
-    const inputs = new Inputs(variablesOf(start), own);
-    inputs.add(compute);
-    return digestOf(inputs.parts, 'kept');
+    const reader = new Reader(start, own);
+    const values = new Map(Array.from(reader.namedBy(compute), ([path, value]) => [path, reader.digestOf(value)]));
+    return { values, digest: [...values.values()].includes(undefined) ? undefined : hashOf(sourceOf(compute), [...values]) };
   } catch {
-    return undefined;
+    return { values: new Map(), digest: undefined };
   }
 }

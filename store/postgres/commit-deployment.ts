@@ -64,7 +64,17 @@ function touchedEntities({ id }: Ownership, { entities, ended, deleted }: Deploy
   `;
 }
 
-function writesOf({ entities, messages, removed, cancelled, deleted, ended, calls, endedTurns }: DeploymentCommit): RawBuilder<unknown>[] {
+function writesOf({
+  entities,
+  messages,
+  removed,
+  cancelled,
+  deleted,
+  ended,
+  calls,
+  endedTurns,
+  forgottenCalls,
+}: DeploymentCommit): RawBuilder<unknown>[] {
   // `own` is the deployment's updated row, and is empty if the ownership is lost. `offset 0` forces one index lookup per row.
   const writes = [];
   if (entities.length > 0) writes.push(writeEntities(entities));
@@ -121,6 +131,8 @@ function writesOf({ entities, messages, removed, cancelled, deleted, ended, call
   }
   if (endedTurns.length > 0)
     writes.push(sql`delete from deployment_calls where deployment = (select id from own) and turn = any(${[...endedTurns]}::text[])`);
+  if (forgottenCalls.length > 0)
+    writes.push(sql`delete from deployment_calls where deployment = (select id from own) and key = any(${[...forgottenCalls]}::text[])`);
   return writes;
 }
 

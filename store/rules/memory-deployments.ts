@@ -181,6 +181,7 @@ export function commitTo(writer: Writer, deployment: MemoryDeployment, commit: D
   for (const message of commit.messages) writer.put(messages, message.number, message);
   for (const { key, turn } of commit.endedTurns.length === 0 ? [] : calls.values())
     if (turn !== null && commit.endedTurns.includes(turn)) writer.remove(calls, key);
+  for (const key of commit.forgottenCalls) writer.remove(calls, key);
   for (const call of commit.calls) {
     if (calls.has(call.key)) throw new Error(`duplicate key ${call.key} in deployment_calls`);
     writer.put(calls, call.key, call);

@@ -31,6 +31,7 @@ const NOTHING = {
   ended: [],
   calls: [],
   endedTurns: [],
+  forgottenCalls: [],
 };
 
 const named = (id: string) => ({ kind: 'cart', id });
@@ -221,6 +222,8 @@ export function storeDeploymentsContract(open: OpenStore): void {
       expect(await store.recordedAsks(owner, ['first', 'of a call/e'])).toEqual([ask('a', 'first'), ask('b', 'first')]);
       await commit({ removed: [1], endedTurns: ['first'] });
       expect((await store.findCalls(owner, ['a', 'b', 'c', 'step'], [])).calls).toMatchObject([{ key: 'c' }]);
+      await commit({ forgottenCalls: ['c'] });
+      expect((await store.findCalls(owner, ['c', 'f'], [])).calls).toMatchObject([{ key: 'f' }]);
     });
 
     it('forgets old calls, hides its jobs, keeps the objects of its versions, and leaves nothing when it is purged', async () => {

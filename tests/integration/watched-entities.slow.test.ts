@@ -182,6 +182,8 @@ it('answers plain HTTP with a date as text, 400 for a bad payload, and the detai
   const typed = await grid.corpgrid('deployments', 'call', 'shop', 'order', 'c', 'add', '12345678901234567891');
   expect(typed.stderr).toContain('would be rounded');
   expect((await grid.corpgrid('deployments', 'call', 'shop', 'order', 'c', 'show', '--', '-0')).stdout).toBe('-0\n');
+  const forced = await grid.corpgrid('deployments', 'call', 'shop', 'order', 'c', 'show', '{}', '--force', '--idempotency-key', 'k');
+  expect(forced.stdout).toBe('[]\n');
 });
 
 it('a stray error crashes only the entity that caused it', async () => {

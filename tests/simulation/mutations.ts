@@ -197,9 +197,9 @@ export const MUTATIONS: readonly KnownMutation[] = [
     name: 'a retried turn does not get the result of its step',
     world: 'bank',
     seed: 1,
-    file: 'sdk/deployments/open-turn.ts',
-    find: "if (known.type !== 'refusal') return known;",
-    replace: '',
+    file: 'sdk/deployments/turn-steps.ts',
+    find: "if (known.type !== 'refusal') await",
+    replace: 'if (false) await',
   },
   {
     name: 'an entity replies before its turn is committed',

@@ -66,10 +66,15 @@ async function printStream(open: (options: { onRestart: () => void }) => EntityS
   else if (reply !== undefined) printJson(reply);
 }
 
-async function call(operands: readonly string[], options: Options<{ idempotencyKey?: string; timeout: string }>): Promise<void> {
+async function call(
+  operands: readonly string[],
+  options: Options<{ idempotencyKey?: string; force?: true; timeout: string }>,
+): Promise<void> {
   const [name = '', kind = '', id = '', message = '', payload] = operands;
-  const { idempotencyKey } = options;
+  const { idempotencyKey, force = false } = options;
+  if (force && idempotencyKey === undefined) throw new GridError('BAD_REQUEST', '--force needs the --idempotency-key of a crashed call');
   const given = {
+    force,
     timeoutMs: 1_000 * parseSeconds(options.timeout, '--timeout', 14),
     ...(idempotencyKey !== undefined && { idempotencyKey }),
   };
@@ -163,6 +168,7 @@ export function deploymentCommands(program: Command): void {
     'send a message to an entity, and print its reply, or the parts that it streams',
   )
     .option('--idempotency-key <key>', 'calls with the same key take effect once')
+    .option('--force', 'let a crashed call that is repeated with its key differ from its earlier tries')
     .option('--timeout <duration>', 'how long to wait for the reply', '60s')
     .action(() => call(callCommand.args, callCommand.opts()));
 

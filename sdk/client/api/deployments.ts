@@ -60,11 +60,11 @@ export function deploymentRoutes({ call, open }: RouteCalls) {
     openCall(
       at: DeploymentAddress,
       { kind, id }: EntityName,
-      { message, encoded, key, position, timeoutMs }: StreamedCall,
+      { message, encoded, key, force, position, timeoutMs }: StreamedCall,
       signal: AbortSignal,
     ) {
       const isAscii = /^[!-~]+$/.test(key);
-      const body = { encoded, timeoutMs, ...(!isAscii && { key }) };
+      const body = { encoded, force, timeoutMs, ...(!isAscii && { key }) };
       const headers = {
         accept: 'text/event-stream',
         ...(isAscii && { 'idempotency-key': key }),

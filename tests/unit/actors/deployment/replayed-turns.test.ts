@@ -1,85 +1,11 @@
-import { stat } from 'node:fs';
-
 import { expect, it } from 'vitest';
-import { z } from 'zod';
 
-import { ask, defineActor, type Entity, protocol, Refusal, tell } from '#sdk/actors.ts';
-import { deployForTest } from '#tests/support/test-deployment.ts';
+import type { Entity } from '#sdk/actors.ts';
+import { fail, Job, jobs, serials, type Try } from '#tests/support/retried-job.ts';
 
 /** What a retry takes over from its earlier tries, and what it may do anew. */
 
-const Input = z.object({ items: z.array(z.object({ id: z.string().default(() => crypto.randomUUID()) }).readonly()).optional() });
-const Service = protocol('service', {
-  get: ask<string, string>(),
-  post: ask<'promise' | 'callback'>(),
-  hang: ask(),
-  next: ask<void, number>(),
-  take: ask<'idle' | 'saved' | 'later'>(),
-});
 const DAY = 86_400_000;
-let serial = 0;
-const Stamped = z.union([
-  z.string().transform((name) => `${name} ${(serial += 1)}`),
-  z.number().transform(() => ({ id: (serial += 1), hook: new URL('https://example.com/') })),
-  z.boolean().transform(() => new URL(`https://example.com/${(serial += 1)}`)),
-  z.array(z.number()).transform((list) => ((serial += 1) % 2 === 0 ? list : list.toReversed())),
-]);
-const Job = protocol('job', { run: tell(Input), stamp: tell(Stamped), runNow: ask(Input), add: ask<number>(), read: ask<void, unknown>() });
-
-interface Try {
-  readonly entity: Entity<number>;
-  readonly input: z.infer<typeof Input>;
-  /** From 1. */
-  readonly number: number;
-  readonly service: ReturnType<typeof serviceOf>;
-  /** The entity's memory, with the state that its `start` has read. */
-  readonly memory: { total: number; currency?: string; lazy?: number };
-  readonly pause: (ms: number) => Promise<void>;
-}
-
-const serviceOf = (entity: Entity<number>) => entity.get(Service, 's');
-
-function fail(error: unknown = new Error('the mail service is down')): never {
-  throw error;
-}
-
-async function jobs(work: (given: Try) => Promise<unknown>) {
-  const results: unknown[] = [];
-  let tries = 0;
-  let takes = 0;
-  const service = defineActor({
-    protocol: Service,
-    start: (context, entity: Entity<number>) => ({
-      post: (how) => void (how === 'promise' ? new Promise(() => {}) : stat('.', () => {})),
-      hang: () => context.answerLater<void>((reply) => void context.after(1_000, () => reply.resolve())),
-      get: (name) => Promise.resolve(name),
-      next: () => entity.save((entity.state ?? 0) + 1).then(() => entity.state ?? 0),
-      async take(how) {
-        if (how !== 'idle') await entity.save(1);
-        if ((takes += 1) === 1) throw new Refusal('SLOW_DOWN', 'no tokens', how === 'later' ? { retryAfterMs: 100 } : {});
-      },
-    }),
-  });
-  const job = defineActor({
-    protocol: Job,
-    start(context, entity: Entity<number>) {
-      const memory = { total: entity.state ?? 0 };
-      const pause = (ms: number) => new Promise<void>((resolve) => context.after(ms, resolve));
-      // Unlike an async handler, this lets the timers of `pause` fire.
-      const run = (input: Try['input']) =>
-        context.answerLater<void>((reply) =>
-          context.pipe(work({ entity, input, number: (tries += 1), service: serviceOf(entity), memory, pause }), (result) => {
-            results.push(result.ok ? result.value : fail(result.error));
-            reply.resolve();
-          }),
-        );
-      const add = (n: number) => entity.save((memory.lazy = memory.total += n));
-      return { run, runNow: run, stamp: (input) => run(input as never), add, read: () => entity.state };
-    },
-  });
-  const grid = await deployForTest({ service, job });
-  return { grid, job: grid.get(Job, 'a'), results };
-}
 
 it.each([false, true])('gives a race the same winner although its branches ask at different times; restart: %s', async (restarts) => {
   const { grid, job, results } = await jobs(async ({ entity, number, service, pause }) => {
@@ -174,12 +100,12 @@ it('gives a retry the result of a step for which its first try has timed out', a
 });
 
 it.each([
-  ['completes', 5_000, ['tax']],
-  ['fails at its time limit', 500_000, []],
-])('%s if a retry leaves out a concurrent read while its worker waits for a timer', async (_, timerMs, expected) => {
+  ['completes', 'get', ['tax']],
+  ['fails at its time limit', 'post', []],
+] as const)('%s if a retry leaves out a concurrent `%s` while its worker waits for a timer', async (_, message, expected) => {
   const { grid, job, results } = await jobs(async ({ entity, number, service, pause }) => {
-    const both = Promise.all([number === 1 && service.get('currency'), entity.once('tax', () => pause(100).then(() => 'tax'))]);
-    const winner = await Promise.race([both.then(([, tax]) => tax), pause(timerMs).then(() => 'timeout')]);
+    const both = Promise.all([number === 1 && service[message]('promise'), entity.once('tax', () => pause(100).then(() => 'tax'))]);
+    const winner = await Promise.race([both.then(([, tax]) => tax), pause(DAY).then(() => 'timeout')]);
     return number === 1 ? fail() : winner;
   });
   await job.add(1);
@@ -234,7 +160,7 @@ it.each(['text', 1, [1, 2], [3, 4]])('gives each try the same output of a random
     await entity.once('charge', () => 1);
     return number === 1 && fail();
   });
-  serial = Array.isArray(payload) && payload[0] === 1 ? 1 : 0;
+  serials.last = Array.isArray(payload) && payload[0] === 1 ? 1 : 0;
   await job.stamp(payload as never);
   await grid.advance(3_000);
   expect(seen).toEqual([seen[0], seen[0]]);
@@ -358,6 +284,14 @@ class Ledger {
   }
 }
 
+class Client {
+  readonly fee = 1;
+
+  charge(): number {
+    return this.fee;
+  }
+}
+
 const getterOf = (value: number) => () => value;
 const totalOf = (entity: Entity<number>): number => entity.state ?? 0;
 
@@ -365,6 +299,19 @@ it.each<[string, (given: Try) => () => number]>([
   ['nothing', () => () => 1],
   ['its payload', ({ input }) => () => input.items?.length ?? 1], // prettier-ignore
   ['the id of its turn', ({ entity }) => () => Math.sign(entity.turnId.length)], // prettier-ignore
+  [
+    'a word in a string',
+    ({ memory }) => ((total) => (total() < 0 ? fail() : () => Math.sign({ memory: 'memory' }.memory.length)))(() => memory.total),
+  ],
+  ['an index', ({ memory }) => ((key: 'currency') => ((memory[key] = 'E'), () => memory[key]?.length ?? 0))('currency')],
+  [
+    'a client',
+    () =>
+      (
+        (client) => () =>
+          client.charge()
+      )(new Client()),
+  ],
   ['another part of the memory', ({ memory }) => ((memory.currency = 'E'), () => memory.currency?.length ?? 0)],
 ])('replays a step that uses %s, although other turns have changed the state', async (_, computeOf) => {
   const { grid, job } = await jobs(async (given) => {
@@ -382,6 +329,7 @@ it.each<[string, (given: Try) => () => number]>([
   ['a variable of an earlier turn', ({ entity, memory }) => () => (memory.lazy ??= totalOf(entity)) + 1], // prettier-ignore
   ['a closure', ({ entity }) => ((get) => () => get() + 1)(getterOf(totalOf(entity)))], // prettier-ignore
   ['a private field', ({ entity }) => ((ledger) => () => ledger.plus(1))(new Ledger(totalOf(entity)))], // prettier-ignore
+  ['the choice of its function', ({ entity }) => (totalOf(entity) > 0 ? () => 101 : () => 1)],
   ['a bound method', ({ entity }) => Ledger.prototype.plus.bind(new Ledger(totalOf(entity)), 1)],
 ])('does not commit a stale step that has read the state through %s', async (_, computeOf) => {
   const { grid, job } = await jobs(async (given) => {

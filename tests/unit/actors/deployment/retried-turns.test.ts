@@ -180,6 +180,18 @@ it.each([
   expect([[...sent, ...(await debited())], await saved()]).toEqual([[[1]], [2]]);
 });
 
+it('lets no other turn change the state before the retry of a timer that has used the id of its turn', async () => {
+  const sent = new Set<string>();
+  const { grid, order, saved } = await orders(async ({ entity, number }) => {
+    sent.add(JSON.stringify([entity.turnId, entity.state]));
+    return number === 1 ? fail() : [];
+  });
+  await Promise.all([order.add(1), order.once()]);
+  await grid.advance(1_100);
+  await order.add(2);
+  expect([sent.size, await saved()]).toEqual([1, [2]]);
+});
+
 it.each(['step', 'ask'])('replays the failure of a %s from which the turn has gone on', async (effect) => {
   const bank = { isDown: true, debits: 0 };
   const debit = (): number => (bank.isDown ? fail() : (bank.debits += 1));
