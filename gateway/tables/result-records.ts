@@ -176,7 +176,7 @@ const STATUS_WORD = /^(all )?(done|finished|completed?|warning|note)\b/i;
 /** Names as a program writes them, such as `n,loss`. */
 const PLAIN_HEADER = /^\p{L}[\p{L}\p{N}_.()%/-]*([,;\t]\p{L}[\p{L}\p{N}_.()%/-]*)+$/u;
 
-/** If the text has a plain header, the table without the messages before it, and the labelled numbers around it. */
+/** If the text has a table, that table without the messages before it, and the labelled numbers around it. */
 function printedTable(text: string): { table: string; fields: ReadonlyMap<string, string> } {
   const all = text.split('\n');
   const hasLabel = (line: string): boolean => /[:=]/.test(line) && labelledNumbers(line) !== null;
@@ -188,9 +188,13 @@ function printedTable(text: string): { table: string; fields: ReadonlyMap<string
   const labelled = all.filter((line, n) => hasLabel(line) && !isRow(line, n));
   const rows = all.filter((line, n) => n > at && (!hasLabel(line) || isRow(line, n)));
   // A line with a label could be a part of a quoted cell.
-  const isTable = PLAIN_HEADER.test(header) && cellsOf(rows[0] ?? '').some(isQuantity) && !(labelled.length > 0 && text.includes('"'));
-  if (!isTable) return { table: text, fields: new Map() };
-  return { table: [header, ...rows.filter((row) => row !== header)].join('\n'), fields: labelledFields(labelled) };
+  const hasOpenQuote = labelled.length > 0 && all.some((line) => line.split('"').length % 2 === 0);
+  const { length } = cellsOf(header);
+  const hasRow = (test: (cell: string) => boolean): boolean => rows.map(cellsOf).some((row) => row.length === length && row.some(test));
+  const startsTable = all.slice(0, at).every(hasLabel) ? hasRow(Boolean) : PLAIN_HEADER.test(header) && hasRow(isQuantity);
+  if (length < 2 || !startsTable || hasOpenQuote) return { table: text, fields: new Map() };
+  const mayRepeat = !cellsOf(header).some(isQuantity) && hasRow(isQuantity);
+  return { table: [header, ...rows.filter((row) => !mayRepeat || row !== header)].join('\n'), fields: labelledFields(labelled) };
 }
 
 /** Whether rows that no file name declares as a table look like one, as opposed to messages. */

@@ -49,7 +49,7 @@ describeRealGridUi('drafts and repeated requests', (ui) => {
     await ui.grid.client.setTenant('sales', { maxRunning: 2, maxGpus: 3 });
     await page.reload();
     await button(page, 'Edit sales').click();
-    await page.getByText('Enter or add again: “Max running”.').waitFor();
+    await page.getByText('Enter or add again: “Max running”, where you had 8.').waitFor();
     await checkView(page, 'draft-dialog');
     await button(page, 'Continue without').click();
     await button(page, 'Save').click();
@@ -106,6 +106,9 @@ describeRealGridUi('drafts and repeated requests', (ui) => {
     }
     await button(stale, 'Save the schedule').click();
     await stale.getByText('has changed this job of the schedule steps meanwhile').waitFor();
+    await stale.reload();
+    await stale.getByText('where you had true').waitFor();
+    expect(await stale.getByRole('textbox', { name: 'Command' }).inputValue()).toBe('echo new > a.txt');
     const { lastRun } = await ui.grid.client.controlSchedule('steps', 'run');
     await page.goto(`${ui.grid.url}/jobs/${lastRun?.jobs[1]}`);
     expect((await downloadResults(page)).files).toMatchObject({ 'b.txt': 'new\nnew\n' });
@@ -133,6 +136,15 @@ describeRealGridUi('drafts and repeated requests', (ui) => {
       await page.waitForURL('**/schedules');
       expect(await ui.grid.client.schedule('anns')).toMatchObject({ cron: '0 3 29 2 *', key: owner });
     }
+  });
+
+  it('keeps the draft of a dialog that asks for a confirmation', async () => {
+    const page = await ui.open('/schedules/anns');
+    await button(page, 'Edit').click();
+    await field(page, 'Runs to keep').fill('33');
+    await page.reload();
+    await button(page, 'Edit').click();
+    await expect.poll(() => field(page, 'Runs to keep').inputValue()).toBe('33');
   });
 
   it('creates a tenant although the reply is lost, and overwrites no resource with a new one', async () => {

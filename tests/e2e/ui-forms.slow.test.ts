@@ -286,6 +286,20 @@ describeRealGridUi('forms and tabs', (ui) => {
     }
   });
 
+  it('shows a model’s unsaved settings as such after a reload', async () => {
+    const page = await ui.open('/models/tiny');
+    await field(page, 'Run only on trusted devices').check();
+    await ui.grid.client.configureModel('tiny', { aliases: ['fast'] });
+    await page.reload();
+    await button(page, 'Reset the form').waitFor();
+    expect([await field(page, 'Run only on trusted devices').isChecked(), await field(page, 'Aliases').inputValue()]).toEqual([
+      true,
+      'fast',
+    ]);
+    await button(page, 'Reset the form').click();
+    expect(await field(page, 'Run only on trusted devices').isChecked()).toBe(false);
+  });
+
   it('changes nothing of a device if one field is refused', async () => {
     const page = await ui.open(`/devices/${device}`);
     await button(page, 'Edit').click();

@@ -1,4 +1,5 @@
 import { tabStorage } from '../app/storage.ts';
+import { checksumOf } from './checksum.ts';
 import { GridProblem, isTransient } from './problem.ts';
 import { randomId } from './random-id.ts';
 
@@ -17,17 +18,12 @@ function forget(isAnswered: (name: string) => boolean): void {
   tabStorage.setItem(ITEM, JSON.stringify(Object.fromEntries(Object.entries(unanswered()).filter(([name]) => !isAnswered(name)))));
 }
 
-/** FNV-1a. A request may contain secrets, so it is not stored itself. */
-function checksumOf(text: string): number {
-  return new TextEncoder().encode(text).reduce((sum, byte) => Math.imul(sum ^ byte, 0x0100_0193), 0x811c_9dc5);
-}
-
 /**
  * Gives a request an id. The same request gets the same id until the grid has performed or refused it, so repeating it after a lost response
  * has one effect.
  */
 export async function withId<T>(path: string, request: unknown, send: (id: string) => Promise<T>): Promise<T> {
-  const name = `${path} ${checksumOf(JSON.stringify(request))}`;
+  const name = `${path} ${checksumOf(request)}`;
   const earlier = unanswered()[name];
   const at = Date.now();
   const id = earlier !== undefined && at < earlier.at + REPEATED_WITHIN_MS ? earlier.id : randomId();

@@ -1,5 +1,5 @@
 <script lang="ts">
-  import { flushSync, type Snippet } from 'svelte';
+  import { flushSync, setContext, type Snippet } from 'svelte';
 
   import Dialog from './Dialog.svelte';
   import Form from './Form.svelte';
@@ -17,12 +17,16 @@
   }
   const { title, confirm, cancel = 'Cancel', look = 'danger', onconfirm, children: body }: Props = $props();
   let dialog: Dialog;
-  let openings = $state(0);
+  let isOpen = $state(false);
   let asked = $state.raw<{ title: string; action: () => unknown }>();
+  const heading = (): string => asked?.title ?? title ?? '';
+  setContext('modal title', heading);
 
   export function open(): void {
     // A new form has no error from the last time.
-    openings += 1;
+    isOpen = false;
+    flushSync();
+    isOpen = true;
     flushSync();
     dialog.open();
   }
@@ -33,10 +37,10 @@
   }
 </script>
 
-<Dialog bind:this={dialog} title={asked?.title ?? title ?? ''}>
+<Dialog bind:this={dialog} title={heading()} onclose={() => (isOpen = dialog?.isOpen() === true)}>
   {#snippet children(close)}
-    {#key openings}
+    {#if isOpen}
       <Form submit={confirm} {look} {cancel} oncancel={close} onsubmit={() => Promise.resolve((asked?.action ?? onconfirm)?.()).then(close)}>{@render body()}</Form>
-    {/key}
+    {/if}
   {/snippet}
 </Dialog>

@@ -27,7 +27,7 @@
   const title = getContext<(() => string) | undefined>('modal title')?.();
   const ownDraft = title === undefined || useDraft() ? undefined : keepFields(title, () => form);
   const draft = useDraft();
-  const missing = $derived(draft?.missing.map(({ field, files }) => (files.length > 0 ? listed(files) : `“${(form && labelInForm(form, field)) ?? field}”`)) ?? []);
+  const missing = $derived(draft?.missing.map(({ field, files, typed }) => (files.length > 0 ? listed(files) : `“${(form && labelInForm(form, field)) ?? field}”${typeof typed === 'string' && typed !== '' ? `, where you had ${typed}` : ''}`)) ?? []);
   let notice = $state<HTMLElement>();
 
   async function send(event: SubmitEvent): Promise<void> {

@@ -47,6 +47,8 @@ describe('the records of a result', () => {
         { name: 'Bo', score: 'n/a' },
       ],
     ],
+    [',Test score\n0,0.5\n\nacc: 0.9\n', [{ result_1: '0', 'Test score': '0.5', acc: '0.9' }]],
+    ['"n","loss"\na,nan\nacc: 0.9\n', [{ n: 'a', loss: 'nan', acc: '0.9' }]],
     ['start\n1.5\n', [{ result: '1.5' }]],
     ['Warning, slow disk\nn,loss\n1,0.5\nFinished, bye\n', [{ n: '1', loss: '0.5' }]],
     ['0.50\n', [{ result: '0.50' }]],

@@ -25,6 +25,10 @@ export function withEdits<T>(initial: T, edits: Edits): T {
   return Object.entries(edits).reduce<unknown>((result, [path, value]) => put(result, JSON.parse(path) as string[], value), initial) as T;
 }
 
+export function valueAt(values: unknown, path: string): unknown {
+  return (JSON.parse(path) as string[]).reduce((value, key) => (isRecord(value) ? value[key] : undefined), values);
+}
+
 export const fieldOfPath = (path: string): string => (JSON.parse(path) as string[]).at(-1) ?? '';
 
 /** Leaves out secrets, and files, which a browser cannot read again after a reload. */
@@ -53,7 +57,8 @@ function hasSecret(field: string, value: unknown): boolean {
   ];
   return (
     named.some(
-      ([, name = '', given = '']) => /(token|key|secret|bearer)$/i.test(name) || isSecretVariable(name.replaceAll('-', '_'), given),
+      ([, name = '', given = '']) =>
+        /(TOKEN|KEY|SECRET|[_-](token|key|secret)|Bearer)$/.test(name) || isSecretVariable(name.replaceAll('-', '_'), given),
     ) || value.split(/\s+/).some((word) => isSecretVariable('', word))
   );
 }

@@ -38,7 +38,7 @@ export function keepFields(title: string, formOf: () => HTMLFormElement | undefi
     if (after === valueOf(control)) for (const type of ['input', 'change']) control.dispatchEvent(new Event(type, { bubbles: true }));
     else {
       edits[nameOf(control)] = undefined;
-      draft.lose(nameOf(control));
+      draft.lose(nameOf(control), after);
     }
   }
 

@@ -14,8 +14,8 @@ export function fieldOfProblem(form: HTMLFormElement, { path = '' }: ProblemJson
 
 /** The label of the field for this name or flag. */
 export function labelInForm(form: HTMLFormElement, name: string): string | undefined {
-  const bare = name.replace(/^--(no-)?/, '');
-  return (fieldNamed(form, `--${bare}`) ?? fieldNamed(form, bare))?.labels?.[0]?.textContent;
+  const bare = name.replace(/^--(no-)?/, '').replace(/^script$/, 'the command');
+  return (fieldNamed(form, `--${bare.replaceAll(/[A-Z]/g, '-$&').toLowerCase()}`) ?? fieldNamed(form, bare))?.labels?.[0]?.textContent;
 }
 
 /** Words an error with the form's labels: that of its field, and those of the fields that stand for the flags in its fix. */

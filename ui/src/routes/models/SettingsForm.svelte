@@ -7,6 +7,7 @@
 
   import { useMay, useSession } from '../../app/context.ts';
   import { keepDraft } from '../../app/keep-draft.svelte.ts';
+  import Button from '../../parts/Button.svelte';
   import CheckField from '../../parts/CheckField.svelte';
   import Form from '../../parts/Form.svelte';
   import Notice from '../../parts/Notice.svelte';
@@ -26,8 +27,7 @@
 
   const change = $derived(changeOf(saved, values));
   const isEdited = $derived(Object.keys(change).length > 0);
-  // An edited list needs the one that it started from.
-  keepDraft('settings', () => ({ settings: isEdited ? ([saved, values] as const) : null }), ({ settings }) => settings && ([saved, values] = settings));
+  const draft = keepDraft('settings', () => values, (kept) => (values = kept), { saved: () => saved });
   const reported = $derived(JSON.stringify(valuesOf(model)));
   $effect(() => onfitquery(fitQueryOf(change)));
   // An untouched form follows changes that are made elsewhere.
@@ -77,6 +77,9 @@
 
 {#if may('PUT /api/models/:name/settings')}
   <Form submit="Save settings" onsubmit={save}>
+    {#if draft.wasRestored && isEdited && !hasSaved}
+      <Notice tone="note"><div class="toolbar"><p>The form has your earlier input, which is not saved yet.</p><Button onclick={() => fill(model)}>Reset the form</Button></div></Notice>
+    {/if}
     {@render fields()}
     {#if hasSaved && !isEdited}<Notice tone="good" role="status"><p>The settings are saved.</p></Notice>{/if}
   </Form>

@@ -63,7 +63,7 @@
     let last = untrack(() => (isRepeated ? emptyForm()[name] : suggestion()));
     $effect.pre(() => {
       const next = suggestion();
-      if (untrack(() => form[name]) !== last) return;
+      if (![last, next].includes(untrack(() => form[name]))) return;
       form[name] = next;
       last = next;
     });

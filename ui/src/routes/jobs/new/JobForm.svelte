@@ -87,7 +87,7 @@
     JSON.stringify(['job', replaced ? [replaced.tenant, replaced.name, earlier?.spec.name] : earlier?.id, untrack(() => [query.current.less, query.current.failed])]),
     () => ({ form, choices, files, jobFile, schedule, cancelsEarlier, sentId }),
     (kept) => ({ form, choices, files, jobFile, schedule, cancelsEarlier, sentId } = kept),
-    true,
+    { isPage: true },
   );
   const formId = untrack(() => sentId) || randomId();
   let step = $state<string | null>(null);
