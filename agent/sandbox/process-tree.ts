@@ -3,10 +3,10 @@ import type { Readable, Writable } from 'node:stream';
 import { setTimeout as sleep } from 'node:timers/promises';
 
 import type { LogStream, ResourceSample } from '#contract/agent/attempt-report.ts';
+import type { ClientPath } from '#contract/data/client-paths.ts';
 import type { EnvironmentLayout } from '#contract/environments/built-environment.ts';
 import type { ExecChannel, ExecCommand } from '#contract/exec/exec.ts';
 import type { Capture } from '#contract/environments/capture.ts';
-import type { ClientPath } from '#contract/jobs/client-paths.ts';
 import type { Scheduler } from '#runtime/actor/host.ts';
 
 import type { TimedWait } from './calls/timed-waits.ts';

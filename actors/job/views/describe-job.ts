@@ -1,8 +1,8 @@
 import { adaptsMemory } from '#actors/services/scheduling/memory.ts';
 import type { JobDescription } from '#contract/api/job-description.ts';
 import { inputLabel, type ShardReport } from '#contract/api/shard-reports.ts';
+import { CLIENT_PATHS_VARIABLE } from '#contract/data/client-paths.ts';
 import { CAPTURE_VARIABLE } from '#contract/environments/capture.ts';
-import { CLIENT_PATHS_VARIABLE } from '#contract/jobs/client-paths.ts';
 import { type JobSpec, mapShardCount } from '#contract/jobs/job-spec.ts';
 import { GridError } from '#runtime/errors.ts';
 import type { ObjectReader } from '#runtime/objects/objects.ts';

@@ -1,7 +1,7 @@
 import path from 'node:path';
 
+import type { ClientPath } from '#contract/data/client-paths.ts';
 import { type Capture, WORK_PATH } from '#contract/environments/capture.ts';
-import type { ClientPath } from '#contract/jobs/client-paths.ts';
 import { pathProblem } from '#runtime/files/relative-path.ts';
 
 import { type CapturedFiles, type OuterTree, STAND_IN_TIME, type TreeOptions } from '../process-tree.ts';

@@ -7,7 +7,7 @@ import { WorkerLease } from '#agent/attempt/worker-lease.ts';
 import type { Layer, PreparedProcess, RunningProcess, WorkerSeat } from '#agent/drivers/driver.ts';
 import { MAX_COPIED } from '#agent/drivers/process/working-directory.ts';
 import { MAX_LEASE_BYTES } from '#contract/agent/lease-link.ts';
-import { CLIENT_PATHS_VARIABLE } from '#contract/jobs/client-paths.ts';
+import { CLIENT_PATHS_VARIABLE } from '#contract/data/client-paths.ts';
 import { headlineOf, quoteNote } from '#contract/jobs/failure-words.ts';
 import type { ShardFailure } from '#contract/jobs/failure.ts';
 import { realHost } from '#runtime/host.ts';
