@@ -123,6 +123,8 @@ export interface Store
   findApiKey(id: string): Promise<ApiKeyRow | null>;
   listApiKeys(): Promise<readonly ApiKeyRow[]>;
   revokeApiKey(id: string, at: number): Promise<boolean>;
+  /** Moves a later expiry of the key to this time. */
+  expireApiKey(id: string, at: number): Promise<boolean>;
 
   createEnrolmentToken(token: {
     hash: string;

@@ -26,6 +26,7 @@ export interface TenantArgs {
     | 'attemptsOf'
     | 'listApiKeys'
     | 'revokeApiKey'
+    | 'expireApiKey'
     | 'createEnrolmentToken'
     | 'listEnrolmentTokens'
     | 'revokeEnrolmentToken'
@@ -113,6 +114,13 @@ export const tenantActor = defineActor({
       return context.answerLater<Principal | null>((reply) => lookUp(knownKeys.hashOf(key), reply));
     }
 
+    async function endKey(id: string, how: KeyEnd): Promise<boolean> {
+      const hasEnded = await refuseWhileUnavailable(() => endWithIssued(store, id, how, context.clock.wall()));
+      revocations += 1;
+      knownKeys.forgetAll();
+      return hasEnded;
+    }
+
     return {
       authenticate: (key) => knownKeys.find(key, context.clock.now()) ?? reauthenticate(key),
       reauthenticate,
@@ -139,12 +147,8 @@ export const tenantActor = defineActor({
       listKeys() {
         return refuseWhileUnavailable(() => store.listApiKeys());
       },
-      async revokeKey(id) {
-        const revoked = await refuseWhileUnavailable(() => revokeWithIssued(store, id, context.clock.wall()));
-        revocations += 1;
-        knownKeys.forgetAll();
-        return revoked;
-      },
+      revokeKey: (id) => endKey(id, 'revokeApiKey'),
+      endSession: (id) => endKey(id, 'expireApiKey'),
       async createToken({ ttlSeconds, ...about }) {
         const { token, hash } = makeEnrolmentToken(randomBytes, sha256, about.temporary !== undefined);
         const createdAt = context.clock.wall();
@@ -170,15 +174,17 @@ export const tenantActor = defineActor({
   },
 });
 
-async function revokeWithIssued(store: TenantArgs['services']['store'], id: string, at: number): Promise<boolean> {
-  const isRevoked = await store.revokeApiKey(id, at);
+type KeyEnd = 'revokeApiKey' | 'expireApiKey';
+
+async function endWithIssued(store: TenantArgs['services']['store'], id: string, how: KeyEnd, at: number): Promise<boolean> {
+  const hasEnded = await store[how](id, at);
   // This also runs for a key that is already revoked, because the earlier revocation may have been interrupted before this step.
   for (let issuers = new Set([id]); issuers.size > 0;) {
     const issued = (await store.listApiKeys()).filter(({ issuedBy }) => issuedBy !== undefined && issuers.has(issuedBy));
-    for (const key of issued) if (key.revokedAt === null) await store.revokeApiKey(key.id, at);
+    for (const key of issued) if (key.revokedAt === null) await store[how](key.id, at);
     issuers = new Set(issued.map((key) => key.id));
   }
-  return isRevoked;
+  return hasEnded;
 }
 
 function principalOf(row: (ApiKeyRow & Pick<Principal, 'sharesWork'>) | undefined): Principal | null {

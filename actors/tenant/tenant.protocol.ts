@@ -42,6 +42,8 @@ export const TenantProtocol = protocol('tenant', {
   listKeys: ask<void, readonly ApiKeyRow[]>(),
   /** Revokes a key, and the keys that were issued with it. */
   revokeKey: ask<string, boolean>(),
+  /** Lets a session expire now, and those that were issued with it. Unlike a revocation, that leaves their jobs and batches running. */
+  endSession: ask<string, boolean>(),
   /** Devices of one owner count as one voter, and trusted devices decide alone. */
   createToken: ask<
     {

@@ -156,8 +156,9 @@ export function signInRoutes(serve: Serve, { tenants, services, host, randomByte
 
   /** Ends a session. An ordinary key stays valid: it may be in use elsewhere. */
   serve('POST /api/sign-out', async ({ by: { keyId } }) => {
-    const isSession = (await services.store.findApiKey(keyId))?.session === true;
-    return { id: keyId, revoked: isSession && (await tenants.revokeKey(keyId, ASK)) };
+    const { session, cli } = (await services.store.findApiKey(keyId)) ?? {};
+    // What a browser has started goes on after its sign-out.
+    return { id: keyId, revoked: session === true && (await tenants[cli === true ? 'revokeKey' : 'endSession'](keyId, ASK)) };
   });
 
   /** Describes the caller's key. The web UI uses `actions` to hide what the key's role may not do. */

@@ -11,7 +11,7 @@ import type { Database } from './transaction.ts';
 
 /** API keys are rarely written, so most of these functions use MikroORM's entities, with one short unit of work each. */
 
-type Methods = Pick<Store, 'createApiKey' | 'findApiKeys' | 'findApiKey' | 'listApiKeys' | 'revokeApiKey'>;
+type Methods = Pick<Store, 'createApiKey' | 'findApiKeys' | 'findApiKey' | 'listApiKeys' | 'revokeApiKey' | 'expireApiKey'>;
 
 export function apiKeyMethods(db: Database, orm: MikroORM): Methods {
   return {
@@ -41,6 +41,9 @@ export function apiKeyMethods(db: Database, orm: MikroORM): Methods {
     },
     async revokeApiKey(id, at) {
       return (await orm.em.fork().nativeUpdate(ApiKey, { id, revokedAt: null }, { revokedAt: at })) === 1;
+    },
+    async expireApiKey(id, at) {
+      return (await orm.em.fork().nativeUpdate(ApiKey, { id, expiresAt: { $gt: at } }, { expiresAt: at })) === 1;
     },
   };
 }

@@ -28,6 +28,13 @@ export function storeAccessContract(open: OpenStore): void {
   });
 
   describe('API keys', () => {
+    it('can expire earlier, but not later', async () => {
+      const { store } = await Scene.open(open);
+      await store.createApiKey({ ...KEY, expiresAt: 100 }, 'hash-1');
+      expect([await store.expireApiKey('key-1', 50), await store.expireApiKey('key-1', 60)]).toEqual([true, false]);
+      expect(await store.findApiKey('key-1')).toMatchObject({ expiresAt: 50, revokedAt: null });
+    });
+
     it('are found by their hash until they are revoked', async () => {
       const { store } = await Scene.open(open);
       await store.createApiKey(KEY, 'hash-1');

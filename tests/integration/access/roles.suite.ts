@@ -129,6 +129,8 @@ export function rolesSuite(sceneOf: () => Scene): void {
     const client = createGridClient({ url, key: session.key });
     expect(await client.post('/api/sign-out')).toEqual({ id: session.id, revoked: true });
     await expect(client.whoami()).rejects.toMatchObject({ code: 'UNAUTHENTICATED' });
+    // A revocation would cancel the session's batches, and take the grid's models from its jobs.
+    expect((await admin.keys()).find(({ id }) => id === session.id)).toMatchObject({ revokedAt: null });
     expect(await admin.post('/api/sign-out')).toMatchObject({ revoked: false });
   });
 

@@ -14,6 +14,7 @@ type Access = Pick<
   | 'findApiKeys'
   | 'listApiKeys'
   | 'revokeApiKey'
+  | 'expireApiKey'
   | 'createEnrolmentToken'
   | 'listEnrolmentTokens'
   | 'findEnrolmentToken'
@@ -61,6 +62,14 @@ export function accessMethods(connection: Connection, tables: Tables, makeSeed: 
       connection.read('listApiKeys', () =>
         [...tables.apiKeys.values()].map((key) => ({ ...key })).sort((a, b) => a.createdAt - b.createdAt || (a.id < b.id ? -1 : 1)),
       ),
+    expireApiKey: (id, at) =>
+      connection.transaction('expireApiKey', async (tx) => {
+        await tx.statement();
+        await tx.lock('api key', [id], 'update');
+        const [hash, key] = [...tables.apiKeys].find(([, each]) => each.id === id && (each.expiresAt ?? 0) > at) ?? [];
+        if (hash !== undefined && key !== undefined) tx.put(tables.apiKeys, hash, { ...key, expiresAt: at });
+        return hash !== undefined;
+      }),
     revokeApiKey: (id, at) =>
       connection.transaction('revokeApiKey', async (tx) => {
         await tx.statement();
