@@ -24,7 +24,18 @@ const MAX_NAME_LENGTH = 500;
 /** A result with more lines of invalid JSON is not read as JSON, because each failed parse is slow. */
 const MAX_DAMAGED_LINES = 10_000;
 
+/** The columns of a printed table. `header` is null if it has none. */
+export interface Shape {
+  readonly delimiter: string;
+  readonly width: number;
+  readonly header: readonly string[] | null;
+}
+
 export interface Reading {
+  /** Takes the shape of each printed table, or null for a single line that could be a row. */
+  readonly onShape?: (shape: Shape | null) => void;
+  /** The shape on which the tables of all shards agree. */
+  readonly shape?: Shape | undefined;
   /** Takes a description of what the records lack. */
   readonly onLoss: (loss: string) => void;
   /** Whether a text with this header may be read as a table, although no file name says that it is one. */
@@ -159,7 +170,7 @@ function isHeader(first: readonly string[], others: readonly (readonly string[])
   const step = Number(numbers[1]) - Number(numbers[0]);
   const isSeries = [1, 5, 10].includes(Math.abs(step)) && numbers.every((cell, n) => Number(cell) === Number(numbers[0]) + n * step);
   // pandas numbers unnamed columns from 0, after an empty cell for the index.
-  if (isSeries && first[0] === '' && first[1] === '0') return true;
+  if ((isSeries || first.length === 2) && first[0] === '' && first[1] === '0') return true;
   if (isSeries && numbers.every(isYear) && (Math.abs(step) === 1 || numbers.length > 2))
     return first.some((cell, n) => isYear(cell) && !isWholeColumn(n, isYear));
   return isSeries && /^(?!(n\/?a|nan|inf|null|none)$)\p{L}/iu.test(first[0] ?? '') && isWholeColumn(0, isNumber);
@@ -191,10 +202,15 @@ function printedTable(text: string): { table: string; fields: ReadonlyMap<string
   const hasOpenQuote = labelled.length > 0 && all.some((line) => line.split('"').length % 2 === 0);
   const { length } = cellsOf(header);
   const hasRow = (test: (cell: string) => boolean): boolean => rows.map(cellsOf).some((row) => row.length === length && row.some(test));
-  const startsTable = all.slice(0, at).every(hasLabel) ? hasRow(Boolean) : PLAIN_HEADER.test(header) && hasRow(isQuantity);
+  const startsTable = all.slice(0, at).every(hasLabel) ? hasRow(Boolean) : !cellsOf(header).some(isQuantity) && hasRow(isQuantity);
   if (length < 2 || !startsTable || hasOpenQuote) return { table: text, fields: new Map() };
   const mayRepeat = !cellsOf(header).some(isQuantity) && hasRow(isQuantity);
-  return { table: [header, ...rows.filter((row) => !mayRepeat || row !== header)].join('\n'), fields: labelledFields(labelled) };
+  const fields = labelledFields(labelled);
+  // A last number that a message separates from the rows is no cut row.
+  const [message = '', last = ''] = rows.filter((row) => row.trim() !== '').slice(-2);
+  if (isQuantity(last.trim()) && isSentence(cellsOf(message)) && cellsOf(last).length === 1)
+    fields.set(fields.has(VALUE_FIELD) ? `${VALUE_FIELD}_2` : VALUE_FIELD, rows.splice(rows.lastIndexOf(last), 1).join().trim());
+  return { table: [header, ...rows.filter((row) => !mayRepeat || row !== header)].join('\n'), fields };
 }
 
 /** Whether rows that no file name declares as a table look like one, as opposed to messages. */
@@ -205,6 +221,8 @@ function looksLikeTable(first: readonly string[], others: readonly (readonly str
       others.every(([cell = '']) => isNumber(cell))
     );
   if (first.some((cell) => /=|: |:[\d.]+$/.test(cell.replace(/\([^()]*\)$/, '')))) return false;
+  // Printed tuples and lists.
+  if (/^[([]/.test(first[0] ?? '') && /^[^([]*[)\]]$/.test(first.at(-1) ?? '')) return false;
   // A status line that has a number with a comma, before another such number.
   if (/\p{L} -?\d+,\d/u.test(first.join()) && others.every((row) => isQuantity(row.join()))) return false;
   if (isPlain && 2 * others.filter((row) => row.length > 1 || row.some(isQuantity)).length >= others.length) return true;
@@ -212,17 +230,49 @@ function looksLikeTable(first: readonly string[], others: readonly (readonly str
   return whole.length === others.length || (2 * whole.length >= others.length && whole.every((row) => row.some(isQuantity)));
 }
 
-/** `acceptsHeader` is null if the file's name says that it is a table. */
-function csvRecords(whole: string, acceptsHeader: Reading['acceptsHeader'] | null): ResultRecord[] | null {
-  const isNamed = acceptsHeader === null;
+/** Whether another header follows an empty line. */
+function hasSecondTable(text: string, delimiter: string): boolean {
+  const [first, ...others] = text
+    .trim()
+    .split(/\n{2,}/)
+    .map((block) => block.split('\n', 1).join().split(delimiter));
+  return others.some((cells) => cells.length > 1 && !isSentence(cells) && !cells.some(isQuantity) && cells.join() !== first?.join());
+}
+
+/** A single line is a row, or a header, only of the table that other shards print. */
+function lineRecords(line: string, { shape, onShape }: Reading): ResultRecord[] | null {
+  if (!/[,;\t]/.test(line) || isSentence(line.split(/[,;\t]/)) || labelledNumbers(line) !== null) return null;
+  onShape?.(null);
+  const cells = (shape && rowsOf(line, shape.delimiter, false)[0]?.map((cell) => cell.trim())) ?? [];
+  if (cells.length !== shape?.width) return null;
+  if (cells.join() === shape.header?.join()) return [];
+  return [new Map(columnNames(shape.header, cells.length).map((name, n) => [name, cells[n] ?? '']))];
+}
+
+function columnNames(header: readonly string[] | null | undefined, width: number): string[] {
+  const names = new Set<string>();
+  for (let n = 0; n < width; n++) {
+    let name = header?.[n] || (width === 1 ? VALUE_FIELD : `${VALUE_FIELD}_${n + 1}`);
+    while (names.has(name)) name += `_${n + 1}`;
+    names.add(name);
+  }
+  return [...names];
+}
+
+/** `reading` is null if the file's name says that it is a table. */
+function csvRecords(whole: string, reading: Reading | null): ResultRecord[] | null {
+  const isNamed = reading === null;
   const { table: text, fields } = isNamed ? { table: whole, fields: new Map<string, string>() } : printedTable(whole);
-  if (!isNamed && !text.includes('\n')) return null;
+  if (!isNamed && !text.includes('\n')) return lineRecords(text, reading);
   let rows: string[][] = [];
+  let used = ',';
   for (const mayBeRagged of isNamed ? [false] : [false, true]) {
     for (const delimiter of DELIMITERS) {
       if ((rows[0]?.length ?? 0) > 1 || (delimiter !== ',' && !text.includes(delimiter))) continue;
       const read = rowsOf(text, delimiter, mayBeRagged);
-      if ((read[0]?.length ?? 0) > Number(mayBeRagged)) rows = read;
+      if ((read[0]?.length ?? 0) <= Number(mayBeRagged)) continue;
+      rows = read;
+      used = delimiter;
     }
   }
   const sentences = rows.map((row) => !isNamed && row.length > 1 && isSentence(row));
@@ -239,13 +289,11 @@ function csvRecords(whole: string, acceptsHeader: Reading['acceptsHeader'] | nul
   if (first.length + fields.size > MAX_FIELDS) throw new UnreadResult(`a table has at most ${MAX_FIELDS} fields of results`);
   if (rows.length * fields.size > MAX_SHARED_CELLS) throw new UnreadResult('the labelled numbers and the rows give too many cells');
   const hasHeader = isHeader(first, others);
-  if (hasHeader && acceptsHeader?.(first) === false) return null;
-  const names = new Set<string>();
-  for (const [n, cell] of first.entries()) {
-    let name = hasHeader && cell !== '' ? cell : first.length === 1 ? VALUE_FIELD : `${VALUE_FIELD}_${n + 1}`;
-    while (names.has(name)) name += `_${n + 1}`;
-    names.add(name);
-  }
+  if (!isNamed && ((hasNumbers && hasSecondTable(text, used)) || (hasHeader && !reading.acceptsHeader(first)))) return null;
+  if (first.length > 1) reading?.onShape?.({ delimiter: used, width: first.length, header: hasHeader ? first : null });
+  const names = new Set(
+    columnNames(hasHeader ? first : reading?.shape?.width === first.length ? reading.shape.header : null, first.length),
+  );
   return (hasHeader ? others : rows).flatMap((row, at) => {
     const isWhole = row.length === names.size;
     const isMessage = isWhole ? STATUS_WORD.test(row[0] ?? '') : /^\p{Ll}/u.test(row[1] ?? '');
@@ -258,7 +306,8 @@ function csvRecords(whole: string, acceptsHeader: Reading['acceptsHeader'] | nul
 }
 
 /** `name` is the path of a declared output, and empty for a standard output. @throws UnreadResult */
-export function recordsOf(bytes: Uint8Array, name: string, { onLoss, acceptsHeader, columnsOfLabels }: Reading): ResultRecord[] {
+export function recordsOf(bytes: Uint8Array, name: string, reading: Reading): ResultRecord[] {
+  const { onLoss, columnsOfLabels } = reading;
   const what = name === '' ? 'the result' : name;
   if (bytes.includes(0)) throw new UnreadResult(`${what} is not UTF-8 text`);
   // Not `trim`: a tab at either end may belong to an empty cell.
@@ -271,7 +320,7 @@ export function recordsOf(bytes: Uint8Array, name: string, { onLoss, acceptsHead
   const isJson = /^[{[]/.test(text) && /[}\]]$/.test(text) && !isTable;
   const records =
     (isTable ? null : jsonRecords(lines, /\.(nd)?jsonl?$/i.test(name), reportHere)) ??
-    (isJson ? null : csvRecords(text.includes('\n') ? lines : text, isTable ? null : acceptsHeader));
+    (isJson ? null : csvRecords(text.includes('\n') ? lines : text, isTable ? null : reading));
   if (records !== null)
     return records.map((record) => (record.has(DAMAGE_FIELD) ? damaged(`${what}: ${record.get(DAMAGE_FIELD)}`) : record));
   if (isTable) throw new UnreadResult(`the rows of ${what} do not have the same columns`);

@@ -11,13 +11,15 @@ import { Spool } from '#runtime/files/spool.ts';
 import { mapBounded } from '#runtime/map-bounded.ts';
 
 import { type OpenStored, readResult } from './read-result.ts';
-import { DAMAGE_FIELD, MAX_FIELDS, type ResultRecord, UnreadResult } from './result-records.ts';
+import { DAMAGE_FIELD, MAX_FIELDS, type ResultRecord, type Shape, UnreadResult } from './result-records.ts';
 import { familyOf, SharedNames } from './shared-names.ts';
 
 const PARALLEL_READS = 8;
 /** Each row repeats the shard's parameters and the names of its fields, so a small result can make many large rows. */
 const MAX_SHARD_LENGTH = 32 * MIB;
 const MAX_TABLE_BYTES = 1024 * MIB;
+/** One table has three: with its header, without it, and a single line. */
+const MAX_SHAPES = 4;
 const BLOCK_LENGTH = 64 * 1024;
 const OUTCOME_KEYS = ['shard', 'state', 'exit_code', 'seconds'];
 
@@ -66,6 +68,7 @@ interface Reads {
   readonly headers: boolean;
   readonly labels: boolean;
   readonly families?: ReadonlySet<string>;
+  readonly shape?: Shape;
 }
 
 /** The table of a job. Its columns depend on every shard, so the rows wait in a spool until `close`. */
@@ -87,6 +90,8 @@ export class TableBuilder {
   readonly #reads: Reads;
   readonly #headers = new SharedNames();
   readonly #labels = new SharedNames();
+  /** The first few different shapes of printed tables, by their JSON. */
+  readonly #shapes = new Map<string, Shape | null>();
 
   private constructor(options: TableOptions, reads: Reads) {
     this.#options = options;
@@ -118,6 +123,12 @@ export class TableBuilder {
   /** Headers come first, because other labels may appear once none is read. */
   #disagreement(): Partial<Reads> | null {
     if (!this.#headers.haveWidest) return { headers: false };
+    // Some shards print a table without its header, or only one line of it.
+    const tables = [...this.#shapes.values()].filter((shape) => shape !== null);
+    const headed = tables.filter(({ header }) => header !== null);
+    const [shape] = [...headed, ...tables];
+    const isOneTable = headed.length < 2 && tables.every(({ delimiter, width }) => delimiter === shape?.delimiter && width === shape.width);
+    if (shape && isOneTable && this.#shapes.size > 1 && this.#reads.shape === undefined) return { shape };
     if (this.#labels.areDistinct) return { labels: false };
     return this.#labels.varying.size > 0 ? { families: this.#labels.varying } : null;
   }
@@ -142,6 +153,8 @@ export class TableBuilder {
             onLoss: (loss) => losses.push(loss),
             acceptsHeader: (names) => this.#reads.headers && this.#headers.add(names),
             columnsOfLabels: this.#columnsOfLabels,
+            shape: this.#reads.shape,
+            onShape: (shape) => this.#shapes.size < MAX_SHAPES && this.#shapes.set(JSON.stringify(shape), shape),
           }),
           losses,
         };

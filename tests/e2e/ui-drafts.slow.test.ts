@@ -61,8 +61,12 @@ describeRealGridUi('drafts and repeated requests', (ui) => {
     await page.goto(`${ui.grid.url}/settings?tab=secrets&create`);
     await field(page, 'Name').fill('HALF');
     await field(page, 'Value').fill('plain words');
+    await field(page, 'Tenant').selectOption('sales');
+    await field(page, 'Shared').uncheck();
     await page.reload();
     await expect.poll(() => field(page, 'Name').inputValue()).toBe('HALF');
+    await expect.poll(() => field(page, 'Tenant').inputValue()).toBe('sales');
+    await expect.poll(() => field(page, 'Shared').isChecked()).toBe(false);
     expect(await stored()).not.toContain('plain words');
     await page.goto(`${ui.grid.url}/jobs`);
     await button(page, 'Signed in as drafts').click();
@@ -176,6 +180,18 @@ describeRealGridUi('drafts and repeated requests', (ui) => {
     await page.waitForURL(/jobs\/[\da-f-]{36}/);
     expect((await ui.grid.client.get<{ name: string }[]>('/api/jobs')).filter(({ name }) => name === 'echo')).toHaveLength(1);
 
+    const late = await ui.open('/jobs/new');
+    await late.getByRole('textbox', { name: 'Command' }).fill('date');
+    await loseReply(late, '**/api/jobs');
+    await button(late, 'Submit job').click();
+    await late.getByText('The grid did not answer').waitFor();
+    await late.clock.setSystemTime(Date.now() + 11 * 60_000);
+    await late.reload();
+    await button(late, 'Submit job').click();
+    await late.waitForURL(/jobs\/[\da-f-]{36}/);
+    expect((await ui.grid.client.get<{ name: string }[]>('/api/jobs')).filter(({ name }) => name === 'date')).toHaveLength(2);
+    await late.close();
+
     await page.goto(`${ui.grid.url}/settings?tab=keys&create`);
     await field(page, 'Name').fill('restarted');
     await pressAcrossReload('**/api/keys', 'Create the key');
@@ -213,7 +229,8 @@ describeRealGridUi('drafts and repeated requests', (ui) => {
       .first();
     await secret.waitFor();
     const tab = await page.context().newPage();
-    await Promise.all([page.waitForResponse('**/api/whoami'), tab.goto(ui.grid.url + (await link()))]);
+    const second = ui.grid.url + (await link());
+    await Promise.all([page.waitForResponse('**/api/whoami'), tab.goto(second)]);
     await tab.getByRole('button', { name: /Signed in as/ }).click();
     expect(await secret.isVisible()).toBe(true);
     await button(tab, 'Sign out').click();

@@ -110,10 +110,12 @@ function modelAndTrustTests(ui: RealGridUi): void {
 
     for (const name of ['bad-1', 'bad-2']) await grid.client.pullModel({ source: `${server.url}/tiny.gguf`, name, sha256: 'a'.repeat(64) });
     await button(page, 'Dismiss the pull of bad-1').click();
+    await button(page, 'Dismiss the pull of bad-1').waitFor({ state: 'detached' });
     await page.reload();
     await button(page, 'Dismiss the pull of bad-2').waitFor();
     expect(await button(page, 'Dismiss the pull of bad-1').count()).toBe(0);
     await button(page, 'Dismiss the pull of bad-2').click();
+    await button(page, 'Dismiss the pull of bad-2').waitFor({ state: 'detached' });
   });
 
   it('configure a model, and load it on chosen devices', async () => {

@@ -58,6 +58,7 @@ describeRealGridUi('tables and batches', (ui) => {
     await expect.poll(() => page.getByLabel('Prompt', { exact: true }).inputValue()).toBe('{{Text}}');
     await page.getByLabel('Question', { exact: true }).fill('');
     await page.getByLabel('Files to add').setInputFiles(tabs);
+    await button('Continue without').click();
     await page.getByLabel('Prompt', { exact: true }).fill('{Text}');
     await button('Run').click();
     await page.getByText('more.txt may be a table or a document').waitFor();
@@ -84,6 +85,7 @@ describeRealGridUi('tables and batches', (ui) => {
     const texts = { 'a.txt': 'a', 'desktop.ini': 'x', 'files-answers.csv': 'file,answer,error\r\na.txt,A,\r\n' };
     const selected = Object.entries(texts).map(([name, text]) => ({ name, mimeType: 'text/plain', buffer: Buffer.from(text) }));
     await page.getByLabel('Files to add').setInputFiles(selected);
+    await button('Continue without').click();
     await page.getByLabel('Prompt', { exact: true }).fill('');
     await page.getByLabel('Each file is one row').check();
     await button('Run').click();

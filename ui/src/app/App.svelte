@@ -87,7 +87,8 @@
   /** A new key of the same person leaves this tab's session, whose uploads and replies would otherwise end. */
   async function onstorage({ key }: StorageEvent): Promise<void> {
     if (key !== KEY_ITEM && key !== null) return;
-    const [own, stored] = [sessionKey(), keys.read()];
+    const own = sessionKey();
+    const stored = keys.read();
     if (own === null || stored === null || own === stored || (await signIn.isAnother(own, stored))) follow();
   }
   /** Each tab runs this when any of them signs out. */

@@ -9,7 +9,7 @@ const ITEM = 'corpgrid.unanswered';
 const REVERSIBLE = /^\/api\/(keys|tokens|pools|tenants|secrets|resources|schedules|notices)\b/;
 
 /** A request that follows later than this is a new one. */
-const REPEATED_WITHIN_MS = 10 * 60_000;
+export const REPEATED_WITHIN_MS = 10 * 60_000;
 
 type Unanswered = Record<string, { readonly id: string; readonly at: number }>;
 const unanswered = (): Unanswered => JSON.parse(tabStorage.getItem(ITEM) ?? '{}') as Unanswered;

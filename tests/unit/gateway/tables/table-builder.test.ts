@@ -49,6 +49,11 @@ describe('the records of a result', () => {
     ],
     [',Test score\n0,0.5\n\nacc: 0.9\n', [{ result_1: '0', 'Test score': '0.5', acc: '0.9' }]],
     ['"n","loss"\na,nan\nacc: 0.9\n', [{ n: 'a', loss: 'nan', acc: '0.9' }]],
+    ['n,loss\n1,0.5\nTraining finished\n0.9\n', [{ n: '1', loss: '0.5', result: '0.9' }]],
+    ['n,loss\n1,0.5\n\nClass,F1\ncat,0.9\n', [{ result: 'n,loss\n1,0.5\n\nClass,F1\ncat,0.9' }]],
+    ['(0.9, 5)\n(0.8, 6)\nscore: 7\n', [{ score: '7', result: '(0.9, 5)\n(0.8, 6)\nscore: 7' }]],
+    ['Loading...\n,n\n0,3\n', [{ result_1: '0', n: '3' }]],
+    [',0\nC,1.0\n', [{ result_1: 'C', 0: '1.0' }]],
     ['start\n1.5\n', [{ result: '1.5' }]],
     ['Warning, slow disk\nn,loss\n1,0.5\nFinished, bye\n', [{ n: '1', loss: '0.5' }]],
     ['0.50\n', [{ result: '0.50' }]],
@@ -219,6 +224,8 @@ describe('the table of a job', () => {
       'result',
     ]);
     expect(await namesOf('Fold 1: 0.9\ntop 5: 3', 'Fold 2: 0.8\ntop 5: 4')).toEqual(['Fold #', 'top 5']);
+    expect(await namesOf('q1\t98.5\nq2\t91\n', 'q3\t88.5\n')).toEqual(['result_1', 'result_2']);
+    expect(await namesOf('2,0.5\n2,0.4\n', 'n,loss\n1,0.5\n', '3,0.1\n', 'n,loss\n')).toEqual(['n', 'loss']);
     expect(await namesOf('run_1\n5', 'run_2\n6')).toEqual(['result']);
     expect(await namesOf(...Array.from({ length: 20 }, () => 'Hello, Ann\nbye, now'), 'Hello, Bob\nbye, now')).toEqual(['result']);
   });

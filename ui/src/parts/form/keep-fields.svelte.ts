@@ -5,6 +5,8 @@ import { type Draft, keepDraft } from '../../app/keep-draft.svelte.ts';
 type Control = HTMLInputElement | HTMLSelectElement | HTMLTextAreaElement;
 type Value = string | boolean;
 
+const CONTROLS = ':is(input, select, textarea):not([data-secret], [type=file], [type=radio])';
+
 const isCheckbox = (control: Control): control is HTMLInputElement => control.type === 'checkbox';
 const valueOf = (control: Control): Value => (isCheckbox(control) ? control.checked : control.value);
 const nameOf = (control: Control): string =>
@@ -17,7 +19,7 @@ const nameOf = (control: Control): string =>
 export function keepFields(title: string, formOf: () => HTMLFormElement | undefined): Draft {
   let edits = $state<Record<string, [before: Value, after: Value] | undefined>>({});
   const draft = keepDraft(
-    title,
+    JSON.stringify([new URLSearchParams(location.search).get('tab'), title]),
     () => edits,
     (kept) => (edits = kept),
   );
@@ -25,8 +27,10 @@ export function keepFields(title: string, formOf: () => HTMLFormElement | undefi
 
   function record({ target }: Event): void {
     const control = target as Control;
-    const before = initial.get(control);
-    if (before !== undefined) edits[nameOf(control)] = before === valueOf(control) ? undefined : [before, valueOf(control)];
+    if (!initial.has(control)) return;
+    // Another field may have set a checkbox since the form opened.
+    const before = isCheckbox(control) ? (edits[nameOf(control)]?.[0] ?? !control.checked) : (initial.get(control) ?? '');
+    edits[nameOf(control)] = before === valueOf(control) ? undefined : [before, valueOf(control)];
   }
 
   function restore(control: Control): void {
@@ -45,13 +49,18 @@ export function keepFields(title: string, formOf: () => HTMLFormElement | undefi
   $effect(() => {
     const form = formOf();
     if (form === undefined) return undefined;
-    const restoreAll = (): void =>
-      form.querySelectorAll<Control>(':is(input, select, textarea):not([data-secret], [type=file], [type=radio])').forEach(restore);
+    async function restoreAll(): Promise<void> {
+      const controls = [...(form?.querySelectorAll<Control>(CONTROLS) ?? [])];
+      // A list that appears late may set a checkbox that was restored before it.
+      const isLate = controls.some((control) => control.type === 'select-one' && !initial.has(control));
+      for (const control of isLate ? controls.filter(isCheckbox) : []) initial.delete(control);
+      for (const control of controls) if (!initial.has(control)) await tick().then(() => restore(control));
+    }
     // Some controls appear only after a request, or after another one has its value.
-    const observer = new MutationObserver(() => void tick().then(restoreAll));
+    const observer = new MutationObserver(() => void restoreAll());
     observer.observe(form, { childList: true, subtree: true });
     form.addEventListener('input', record);
-    void tick().then(restoreAll);
+    void restoreAll();
     return () => observer.disconnect();
   });
   return draft;

@@ -126,7 +126,7 @@
 </Confirm>
 {#if limited}
   {const key = $derived(limited)}
-  <Modal title="Limits of {key.name}" onclose={() => (limited = null)}>
+  <Modal title="Limits of {key.name}" item={key.id} onclose={() => (limited = null)}>
     {#snippet children(close)}<KeyLimits {key} onsaved={() => polled.refresh()} onclose={close} />{/snippet}
   </Modal>
 {/if}

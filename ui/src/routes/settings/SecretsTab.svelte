@@ -65,7 +65,7 @@
 </Confirm>
 {#if replacing}
   {const secret = $derived(replacing)}
-  <Modal title="Replace {secret.name}" onclose={() => (replacing = null)}>
+  <Modal title="Replace {secret.name}" item=" of {secret.owner} in {secret.tenant}" onclose={() => (replacing = null)}>
     {#snippet children(close)}<SecretForm {secret} onsaved={() => polled.refresh()} onclose={close} />{/snippet}
   </Modal>
 {/if}

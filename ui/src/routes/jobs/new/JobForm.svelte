@@ -18,6 +18,7 @@
   import { useQuery } from '../../../app/query.svelte.ts';
   import { GridProblem } from '../../../live/problem.ts';
   import { randomId } from '../../../live/random-id.ts';
+  import { REPEATED_WITHIN_MS } from '../../../live/request-ids.ts';
   import Button from '../../../parts/Button.svelte';
   import CheckField from '../../../parts/CheckField.svelte';
   import Command from '../../../parts/Command.svelte';
@@ -80,16 +81,16 @@
   let jobFile = $state('');
   let schedule = $state<ScheduleRequest>(replaced ? settingsOf(replaced) : { name: '', cron: '0 2 * * *', timeZone: new Intl.DateTimeFormat().resolvedOptions().timeZone, replace: false });
   let scheduleKey = $state('');
-  /** The ids of the jobs derive from it. The draft has it once the grid may have got them. */
-  let sentId = $state('');
+  /** The ids of the jobs derive from it. The draft has it once the grid may have got them, with the time. */
+  let sent = $state.raw<[id: string, at: number]>(['', 0]);
   const unedited = untrack(() => JSON.stringify([form, choices]));
   const draft = keepDraft(
     JSON.stringify(['job', replaced ? [replaced.tenant, replaced.name, earlier?.spec.name] : earlier?.id, untrack(() => [query.current.less, query.current.failed])]),
-    () => ({ form, choices, files, jobFile, schedule, cancelsEarlier, sentId }),
-    (kept) => ({ form, choices, files, jobFile, schedule, cancelsEarlier, sentId } = kept),
+    () => ({ form, choices, files, jobFile, schedule, cancelsEarlier, sent }),
+    (kept) => ({ form, choices, files, jobFile, schedule, cancelsEarlier, sent } = kept),
     { isPage: true },
   );
-  const formId = untrack(() => sentId) || randomId();
+  const formId = untrack(() => (Date.now() < sent[1] + REPEATED_WITHIN_MS ? sent[0] : randomId()));
   let step = $state<string | null>(null);
   let isSubmitting = $state(false);
   /** Why the last press of Submit has submitted nothing. */
@@ -197,7 +198,7 @@
         return;
       }
       step = 'uploading';
-      sentId = formId;
+      sent = [formId, Date.now()];
       const ids = await (query.current.schedule ? packed.submit(scheduleKey.trim() || key, scheduleToSave()) : packed.submit(key));
       if (earlier !== null && cancelsEarlier) await http.control(earlier.id, 'cancel').catch(ignoreEnded);
       draft.discard();
