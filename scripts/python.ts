@@ -15,10 +15,10 @@ export const PYTHON_CLIENT = path.join(ROOT, 'sdk', 'python');
 
 type Group = keyof typeof PYTHONS;
 
-// Ray has no build for Python 3.15, and conda-forge has no Python 3.15 for Windows.
+// Ray and Snakemake's immutables have no build for Python 3.15, and conda-forge has no Python 3.15 for Windows.
 const PYTHONS = {
   dev: ['3.15', 'python'],
-  snakemake: ['3.15', 'python'],
+  snakemake: ['3.14', 'previous-python'],
   bench: ['3.14', 'previous-python'],
   windows: ['3.14', 'previous-python'],
   oldest: ['3.10', 'oldest-python'],
