@@ -79,9 +79,10 @@ describeRealGridUi('tables and batches', (ui) => {
     await button('Run').click();
     await page.getByText('Write the question for the column "answer"').waitFor();
 
-    // A restored limit is visible.
+    // A restored limit is visible, and so is the unfinished question.
     await page.reload();
     await page.getByLabel('First rows only').fill('');
+    await page.getByLabel('Choices').nth(1).fill('');
     const texts = { 'a.txt': 'a', 'desktop.ini': 'x', 'files-answers.csv': 'file,answer,error\r\na.txt,A,\r\n' };
     const selected = Object.entries(texts).map(([name, text]) => ({ name, mimeType: 'text/plain', buffer: Buffer.from(text) }));
     await page.getByLabel('Files to add').setInputFiles(selected);

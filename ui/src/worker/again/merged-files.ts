@@ -57,6 +57,7 @@ export class MergedFiles {
   readonly #contents: FileContents;
   /** The rows of the earlier shards' files and folders. */
   readonly #rows: ReadonlyMap<string, TableRow>;
+  readonly #rowFolders: ReadonlyMap<string, readonly string[]>;
   /** The entries of those rows, except for folders that need not be listed. */
   readonly #own = new Map<string, Entry>();
   /** The paths of the added files, and the folders above them. */
@@ -69,6 +70,7 @@ export class MergedFiles {
     this.#order = order;
     this.#contents = contents;
     this.#rows = new Map(placedRows.map((row) => [row.path ?? '', row]));
+    this.#rowFolders = Map.groupBy(this.#rows.keys(), (path) => paths.dirname(path));
     this.shared = new SharedFiles(order.bundles, outerInputsIn(order.spec.env ?? {}), contents);
     const { each = [] } = order.source;
     this.#matchesFile = globMatcher(each.filter((pattern) => !pattern.endsWith('/')));
@@ -108,16 +110,17 @@ export class MergedFiles {
     for (const [path, { type }] of this.shared.entries()) if (type === 'file' && !this.added.has(path)) this.changes.unchanged.push(path);
     if (!isSameSource) this.#shareUnmatched();
     await this.#assignShared();
-    if (isSameSource && view !== undefined) this.#shareWithListedFolders();
+    if (view !== undefined) this.#shareWithListedFolders();
     return [...inputs, ...(await this.#ownInputs())].sort(byPath);
   }
 
   /** The paths of the shards that have this file: its own, and those of matching folders above it. */
   #shardsOf(path: string, type: Entry['type'] = 'file'): string[] {
     const { isSameSource } = this.#order;
-    // A shared file from another folder may match a pattern that was never applied to it. One of an input may have been skipped.
+    // A shared file from another folder may match a pattern that was never applied to it. Others may have been skipped.
+    const wasSkipped = (shard: string): boolean => this.shared.isInInput(path) || this.#rowFolders.has(paths.dirname(shard));
     const mayMatch = (shard: string): boolean =>
-      isSameSource && this.shared.before.has(path) ? this.#touched.has(shard) && this.shared.isInInput(path) : !path.startsWith(OUTSIDE);
+      isSameSource && this.shared.before.has(path) ? this.#touched.has(shard) && wasSkipped(shard) : !path.startsWith(OUTSIDE);
     const isShard = (name: string, isFolder: boolean): boolean =>
       (isSameSource && this.#rows.has(name) && (this.#rows.get(name)?.extract ?? false) === isFolder) ||
       (mayMatch(name) && (isFolder ? this.#matchesFolder(name) : this.#matchesFile(name)));
@@ -184,10 +187,11 @@ export class MergedFiles {
 
   /** If a trial has read all inputs of a folder, every shard has all of them. A new input in that folder is then shared too. */
   #shareWithListedFolders(): void {
-    const byFolder = Map.groupBy([...this.#rows.keys()], (path) => paths.dirname(path));
-    const whole = new Set([...byFolder].flatMap(([folder, files]) => (files.every((file) => this.shared.before.has(file)) ? folder : [])));
-    for (const [path, entry] of this.added)
-      if (this.#own.has(path) && !this.#rows.has(path) && whole.has(paths.dirname(path))) this.shared.add(entry);
+    const shared = new Set([...this.shared.before.keys()].flatMap((path) => parentsOf(`${path}/`)));
+    const whole = new Set([...this.#rowFolders].flatMap(([folder, rows]) => (rows.every((row) => shared.has(row)) ? folder : [])));
+    const present = this.shared.entries();
+    for (const [path, entry] of this.#own)
+      if (!present.has(path) && this.#shardsOf(path).some((shard) => whole.has(paths.dirname(shard)))) this.shared.add(entry);
   }
 
   async #ownInputs(): Promise<ShardInput[]> {
