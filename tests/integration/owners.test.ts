@@ -84,7 +84,7 @@ it('gives each person their own secret before a shared one, which only its owner
   expect(await tokenOf(bob)).toBe('rotated');
   await expect(bob.setSecret('TOKEN', 'of bob', undefined, { shared: true })).rejects.toMatchObject(FORBIDDEN);
   await expect(bob.deleteSecret('TOKEN')).rejects.toMatchObject(FORBIDDEN);
-  await expect(bob.setSecret('TOKEN', 'rotated by bob')).rejects.toMatchObject({ fix: expect.stringMatching(/Add --no-shared$/) });
+  await expect(bob.setSecret('TOKEN', 'rotated by bob')).rejects.toMatchObject({ fix: expect.stringMatching(/with --no-shared$/) });
   await bob.setSecret('TOKEN', 'of bob', undefined, { shared: false });
   const bucket = 'AWS_ENDPOINT_URL=https://s3.example\nAWS_ACCESS_KEY_ID=a\nAWS_SECRET_ACCESS_KEY=b';
   await admin.setSecret('s3:*', bucket, undefined, { shared: true });

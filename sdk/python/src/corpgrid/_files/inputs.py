@@ -224,7 +224,7 @@ def _project_folders(project: Path, only_empty: bool) -> Iterator[Path]:
 
 
 def _withheld_in(folder: Path) -> Iterator[Path]:
-    """The hidden and secret-looking entries, and the caches."""
+    """The hidden entries, those that look secret, and the caches."""
     with contextlib.suppress(OSError):
         for entry in list(os.scandir(folder)):
             name = entry.name
