@@ -36,8 +36,9 @@ export async function saveSchedule(services: Services, order: Order, by: Princip
   const before = { cron: basedOn === undefined ? undefined : old?.cron, timeZone: 'UTC' };
   const { cron, timeZone, first } = checkTimes({ ...order, missed, overlap }, before, at);
   const stored = (old && (await store.scheduleSteps(old))) ?? [];
-  // Jobs with the stored ids are a repetition of the request that created them.
-  const replace = order.replace || (stored.length === jobs.length && jobs.every(({ id }, n) => id === stored[n]?.id));
+  // The stored times and the stored jobs' ids are a repetition of the request that created them.
+  const hasSameJobs = stored.length === jobs.length && jobs.every(({ id }, n) => id === stored[n]?.id);
+  const replace = order.replace || (hasSameJobs && cron === old?.cron && timeZone === old.timeZone);
   const steps = await checkSteps(services, order, by, at, stored);
   let found = await store.findApiKey(by.keyId);
   // A session from a sign-in link stands for the key that asked for the link, so that the schedule outlasts the session.

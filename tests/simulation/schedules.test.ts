@@ -289,7 +289,7 @@ describe('a schedule', () => {
       await create();
       world.isServing = false;
       await downUntil(11);
-      await expect(create()).rejects.toMatchObject({ code: 'CONFLICT' });
+      await expect(create({ cron: '*/5 * * * *' })).rejects.toMatchObject({ code: 'CONFLICT' });
       expect(await create({ replace: true })).toMatchObject({ nextAt: start + 10 * MINUTE });
     }));
 });
