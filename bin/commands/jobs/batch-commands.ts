@@ -69,6 +69,7 @@ const TABLE_FLAGS = [
   'maxTokens',
   'truncate',
   'revision',
+  'sameWeights',
   'table',
 ] as const;
 
@@ -102,6 +103,7 @@ export function batchCommands(program: Command): void {
     .option('--query <text>', 'query of a reranker')
     .option('--truncate', 'embed or rerank the start of a text that is longer than the context')
     .option('--revision <text>', 'reuse only the answers of runs with this text; a new one asks about all rows again', once)
+    .option('--same-weights', 'also reuse the answers that the model’s server gave before it restarted')
     .option('--limit <n>', 'ask only about the first rows')
     .option('--max-tokens <n>', 'longest answer, including its reasoning (default: 1024)')
     .option('--table <file>', 'write the table with the answers to this CSV or JSONL file (default: stdout)')

@@ -120,6 +120,7 @@ export async function runOnTable(options: TableOptions): Promise<void> {
       if (stored.answers.size === 0) await saveAnswers(answersFile, stored, answerReaders());
       try {
         await planned.start(stored);
+        if (planned.restartNote !== undefined) note(planned.restartNote);
         if (options.wait) await planned.finish();
       } catch (error) {
         progress.end();
@@ -143,9 +144,10 @@ export async function runOnTable(options: TableOptions): Promise<void> {
   });
 }
 
-function wayBack({ batches }: TableRun): string {
+function wayBack({ batches, dependsOnServer }: TableRun): string {
   const cancel = batches.map(({ id }) => `\`${CLI} batches cancel ${id}\``).join(' and ');
-  return `the grid continues the work: repeat this command to get the table, or stop it with ${cancel}`;
+  const later = dependsOnServer ? '. If the model’s server stops meanwhile, as an idle one may, add --same-weights' : '';
+  return `the grid continues the work: repeat this command to get the table, or stop it with ${cancel}${later}`;
 }
 
 function summaryOf({ rows, counts, batches }: TableRun): object {

@@ -17,6 +17,8 @@ export interface TableFlags extends TableSource, Omit<QuestionFlags, 'prompt'> {
   readonly limit?: number | undefined;
   /** Answers are reused only between runs with the same one. */
   readonly revision?: string | undefined;
+  /** The user states that the model's server has kept its weights through its restarts. */
+  readonly sameWeights?: boolean | undefined;
 }
 
 /** An agent's report may take a second. */
@@ -45,6 +47,7 @@ export async function planTable(host: TableHost, packing: Packing, given: TableF
   const flags = { ...given, prompt: given.prompt ?? (each === undefined ? '' : '{text}') };
   const tableOf = ({ fingerprint }: CallableModel): string => digestOf(fingerprint, flags.prompt, csv ?? jsonl ?? each?.[0]);
   let model = await host.api.callableModel(given.model);
+  if (given.sameWeights === true) model = { ...model, registrations: undefined };
   if (model.registrations?.length && (hasAnswers || (await batchesOf(host, tableOf(model))).length > 0))
     model = await afterNextPoll(host, given.model);
   const schemaText = schema && (await readWhole(await sourceOf(packing, schema, '--schema'))).lines.join('');

@@ -73,6 +73,8 @@ export class TableRun {
   batches: readonly Batch[] = [];
   /** The requests that needed no batch, and those that this run has uploaded. */
   readonly counts = { reused: 0, sent: 0 };
+  /** Set by `start` if it has sent requests again only because the model's server has restarted. */
+  restartNote: string | undefined;
   readonly #host: TableHost;
   readonly #plan: Plan;
   /** For each row, the ids of its questions, or why it is not sent. */
@@ -103,14 +105,18 @@ export class TableRun {
     });
   }
 
+  /** Whether the answers last only as long as the model's server runs. */
+  get dependsOnServer(): boolean {
+    return this.#registrations !== undefined;
+  }
+
   get rows(): number {
     return this.#rows.length;
   }
 
   /** Collects earlier answers, joins the running batches that have missing ones, and submits the rest. */
   async start(stored: StoredAnswers = { batches: [], answers: new Map() }): Promise<void> {
-    const missing = new Set(this.#requests.keys());
-    for (const [id, answer] of stored.answers) if (this.#isCurrent(answer) && missing.delete(id)) this.#answers.set(id, answer);
+    for (const [id, answer] of stored.answers) if (this.#requests.has(id)) this.#accept(id, answer);
     const { api, follow } = this.#host;
     const isAllKept = this.#answers.size === stored.answers.size;
     const running: Batch[] = [];
@@ -127,11 +133,19 @@ export class TableRun {
       const collect = async (): Promise<void> => this.#collect(await api.batch(batch.id));
       await this.#retry(async () => inputs.set(batch, await this.#usableIds(batch))).catch(() => this.#retry(collect).catch(() => {}));
     }
-    this.#problems.clear();
-    for (const id of this.#answers.keys()) missing.delete(id);
+    const missing = new Set(this.#requests.keys().filter((id) => !this.#answers.has(id)));
     this.counts.reused = this.#answers.size;
     for (const [batch, ids] of inputs) this.#join(batch, ids, missing);
+    const outdated = [...missing].filter((id) => this.#problems.get(id) === RESTARTED).length;
+    const cause = `the model’s server has restarted and may have other weights, so it computes ${counted(outdated, 'earlier answer')} again`;
+    if (outdated > 0) this.restartNote = `${cause}. If its weights are the same, --same-weights keeps them`;
+    this.#problems.clear();
     await this.#send(missing);
+  }
+
+  #accept(id: string, answer: Answer): void {
+    if (this.#isCurrent(answer)) this.#answers.set(id, answer);
+    else this.#problems.set(id, RESTARTED);
   }
 
   async #send(ids: ReadonlySet<string>): Promise<void> {
@@ -286,11 +300,7 @@ export class TableRun {
       if (typeof answer !== 'string') this.#problems.set(id, answer);
       else if (question.cells(answer) === undefined)
         this.#problems.set(id, { reason: 'the answer is not a JSON object with only the fields of the schema' });
-      else {
-        const given = { text: answer, registrations: response?.model_registrations };
-        if (this.#isCurrent(given)) this.#answers.set(id, given);
-        else this.#problems.set(id, RESTARTED);
-      }
+      else this.#accept(id, { text: answer, registrations: response?.model_registrations });
     }
     if (!hasOthers && hasEnded(batch)) this.#collected.add(batch.id);
   }

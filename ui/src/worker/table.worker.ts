@@ -48,6 +48,7 @@ const runner = {
     flags: TableFlags,
     format: 'csv' | 'jsonl',
     onProgress: TableHost['onProgress'],
+    onRestart: (note: string) => void,
   ): Promise<Outcome<AnsweredTable>> {
     return outcomeOf(async () => {
       mountFiles(files);
@@ -55,6 +56,7 @@ const runner = {
       const packing = new Packing('/', { fromFlags: true });
       const run = await planTable({ api, follow, onProgress }, packing, flags);
       await run.start();
+      if (run.restartNote !== undefined) onRestart(run.restartNote);
       await run.finish();
       const content = new Blob(Array.from(run.bytes(format), (bytes) => new Uint8Array(bytes)));
       const notes = [...run.failureNotes(), ...packing.warnings];

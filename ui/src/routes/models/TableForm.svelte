@@ -28,30 +28,32 @@
   import FileDrop from '../jobs/new/FileDrop.svelte';
 
   /** The form of `corpgrid batches run --model`. */
-  const { model, kind }: { model: string; kind: ModelKind | undefined } = $props();
+  const { model, kind, hasFile }: { model: string; kind: ModelKind | undefined; hasFile: boolean } = $props();
   const { key } = useSession();
   const LABELS: Record<string, string> = { '--prompt': 'Prompt', '--ask': 'Question', '--choices': 'Choices', '--schema': 'JSON Schema', '--query': 'Query' };
+  const SAME_WEIGHTS = 'The server has the same weights';
   /** Patterns skip hidden files. */
   const SCHEMA_FILE = '.schema.json';
   const TABLE = /\.([ct]sv|jsonl|ndjson)$/i;
 
   let files = $state.raw<readonly DroppedFile[]>([]);
-  const form = $state({ prompt: '', query: '', schema: '', isTable: false, areDocuments: false, truncate: false, limit: null as number | null, maxTokens: null as number | null });
+  const form = $state({ prompt: '', query: '', schema: '', isTable: false, areDocuments: false, truncate: false, revision: '', sameWeights: false, limit: null as number | null, maxTokens: null as number | null });
   const questions = $state([{ column: '', text: '', choices: '' }]);
   // A run continues only with the same texts, so they last as long as the tab.
   const draftName = $derived(`corpgrid.table.${key.slice(-6)}.${model}`);
   const [savedForm, savedQuestions] = ifPossible(() => JSON.parse(sessionStorage.getItem(untrack(() => draftName)) ?? '') as unknown[]) ?? [];
-  Object.assign(form, savedForm, { isTable: false, areDocuments: false });
+  Object.assign(form, savedForm, { isTable: false, areDocuments: false, sameWeights: false });
   Object.assign(questions, savedQuestions);
   keepDraft(untrack(() => draftName), () => ({ files, form, questions }), (kept) => {
     files = kept.files;
     Object.assign(form, kept.form);
     questions.splice(0, Infinity, ...kept.questions);
   });
-  const hasOptions = $derived(form.limit !== null || form.maxTokens !== null || form.schema !== '' || form.truncate || (kind === undefined && form.query !== ''));
+  const hasOptions = $derived(form.limit !== null || form.maxTokens !== null || form.schema !== '' || form.truncate || form.revision !== '' || form.sameWeights || (kind === undefined && form.query !== ''));
   /** A result is shown only beside the settings that it was made with. */
   const settings = $derived(JSON.stringify([model, form, questions.filter(({ column, text, choices }) => column + text + choices !== '')]));
   let step = $state<string | null>(null);
+  let restartNote = $state('');
   let result = $state.raw<(AnsweredTable & { name: string; input: typeof files; settings: string }) | null>(null);
   let drop: FileDrop;
   let task: UploadTask<TableRunner> | null = null;
@@ -89,7 +91,8 @@
     }
     const pairs = (field: 'text' | 'choices'): string[] => questions.flatMap((each) => (each[field].trim() ? `${each.column.trim() || 'answer'}=${each[field]}` : []));
     const texts = { prompt: form.prompt || undefined, query: form.query || undefined, schema: form.schema.trim() ? SCHEMA_FILE : undefined };
-    return { model, ...source, ...texts, ask: pairs('text'), choices: pairs('choices'), truncate: form.truncate, limit: form.limit ?? undefined, maxTokens: form.maxTokens ?? undefined };
+    const reuse = { revision: form.revision, sameWeights: form.sameWeights };
+    return { model, ...source, ...texts, ...reuse, ask: pairs('text'), choices: pairs('choices'), truncate: form.truncate, limit: form.limit ?? undefined, maxTokens: form.maxTokens ?? undefined };
   }
 
   async function run(): Promise<void> {
@@ -103,11 +106,13 @@
     const origin = { input: files, settings };
     ifPossible(() => sessionStorage.setItem(draftName, JSON.stringify([form, questions])));
     result = null;
+    restartNote = '';
     step = 'reading the files';
     task = new UploadTask<TableRunner>(new Worker(new URL('../../worker/table.worker.ts', import.meta.url), { type: 'module' }));
     try {
       const onProgress = proxy((text: string) => void (step &&= text));
-      result = { name, ...origin, ...(await task.call((remote) => remote.run(key, all, flags, format, onProgress), (path) => LABELS[path] ?? 'Files')) };
+      const onRestart = proxy((note: string) => void (restartNote = note.replace('--same-weights', `“${SAME_WEIGHTS}” under “More options”`)));
+      result = { name, ...origin, ...(await task.call((remote) => remote.run(key, all, flags, format, onProgress, onRestart), (path) => LABELS[path] ?? 'Files')) };
       expirePickedFolders();
     } catch (failure) {
       if (!isCancellation(failure)) throw failure;
@@ -151,10 +156,15 @@
       {#if kind === undefined}
         <TextField label="Query" hint="Only for a reranker. The server has not said what kind this model is." bind:value={form.query} />
       {/if}
+      {#if !hasFile}
+        <CheckField label={SAME_WEIGHTS} hint="Also reuses the answers that it gave before it restarted." bind:checked={form.sameWeights} />
+        <TextField label="Revision" hint="A new text asks about all rows again, as after a provider has changed the model." bind:value={form.revision} />
+      {/if}
     </Fold>
     {#if step !== null}
       <Notice tone="note" role="status">
         <p>{step}</p>
+        {#if restartNote !== ''}<p>{restartNote}</p>{/if}
         <p class="quiet">If you leave, the batch continues. Run the same form again to get its table.</p>
       </Notice>
     {:else if result !== null && result.input === files && result.settings === settings}

@@ -472,3 +472,19 @@ it.for([
   expect(await grid.run({ 't.csv': 'text\nx\n' }, {}, 'csv', stored)).toMatchObject({ failures: [] });
   expect(grid.sent).toHaveLength(sent);
 });
+
+it('names --same-weights when it repeats the work of a stopped server, and then keeps that work', async () => {
+  const grid = fakeGrid();
+  const files = { 't.csv': 'text\nx\ny\n' };
+  grid.served.registrations = ['a'];
+  const first = await grid.plan(files, {});
+  await first.start();
+  expect(first.restartNote).toBeUndefined();
+  await grid.api.batch(first.batches[0].id);
+  grid.served.registrations = [];
+  expect((await grid.run(files, { sameWeights: true })).text).toBe('text,answer,error\nx,X,\ny,Y,\n');
+  expect(grid.batches).toHaveLength(1);
+  const again = await grid.plan(files, {});
+  await again.start();
+  expect(again.restartNote).toMatch(/2 earlier answers again.*--same-weights/);
+});
