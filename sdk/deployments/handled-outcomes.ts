@@ -4,8 +4,8 @@ import type { Outcome, StepRequest } from '#contract/deployments/turns.ts';
  * Decides which failures and reads of a turn its retry gets again.
  *
  * An ask or a step that follows a failure may be a fallback. So the failure is stored with it, and a retry takes the same branch. A turn that
- * crashes with the failure itself asks for another try of what has failed. That is refused if the turn has reacted to the failure with a new
- * kind of effect, such as releasing a lock: the retry would skip both the locking and the release. A failure in an `AggregateError` counts as
+ * crashes with the failure itself asks for another try of what has failed. That is refused if an effect may have compensated the failure,
+ * such as the release of a lock: the retry would skip both the locking and the release. A failure in an `AggregateError` counts as
  * collected instead.
  */
 
@@ -14,8 +14,8 @@ export interface Attempt {
   readonly name: string;
   /** The same in each round of a loop: the kind and message of an ask, or the source of a step. */
   readonly action: string;
-  /** The failures in whose handling it has begun, if its action is new. */
-  readonly causes: readonly Failure[];
+  /** False for a further round of a loop whose outcome the handler has not waited for, as when a pool of promises fills a free place. */
+  readonly mayCompensate: () => boolean;
   /** Set if it has had no effect. A read may still have changed an entity's memory. */
   ended?: 'failed' | 'read';
 }
@@ -38,31 +38,23 @@ export class HandledOutcomes {
   readonly #actions = new Set<string>();
   readonly #failures: Failure[] = [];
   readonly #reads: Ended[] = [];
-  /** The failures that the handler has got in the current task. */
-  #current: readonly Failure[] = [];
   #taken = 0;
 
-  begin(name: string, action: string): Attempt {
-    const attempt = { name, action, causes: this.#actions.has(action) ? [] : this.#current };
+  /** @param hasEnded whether the handler has got the outcome before the turn crashed */
+  begin(name: string, action: string, hasEnded: () => boolean): Attempt {
+    const attempt = { name, action, mayCompensate: this.#actions.has(action) ? hasEnded : () => true };
     this.#actions.add(action);
     this.#attempts.push(attempt);
     return attempt;
   }
 
-  failed({ name, causes }: Attempt, key: string, error: unknown, outcome: Outcome, isReplayed = false): void {
-    const failure = { key, name, error, outcome, isReplayed, begun: this.#attempts.length };
-    this.#failures.push(failure);
-    this.#current = [...causes, failure];
+  failed({ name }: Attempt, key: string, error: unknown, outcome: Outcome, isReplayed = false): void {
+    this.#failures.push({ key, name, error, outcome, isReplayed, begun: this.#attempts.length });
   }
 
   read(attempt: Attempt, key: string): void {
     attempt.ended = 'read';
     this.#reads.push({ key, begun: this.#attempts.length });
-    this.#current = attempt.causes;
-  }
-
-  endTask(): void {
-    this.#current = [];
   }
 
   /** The requests that store the failures, unless they have been made. */
@@ -86,12 +78,14 @@ export class HandledOutcomes {
     }
     const lastEffect = this.#attempts.findLastIndex(({ ended }) => ended === undefined);
     const lastSuccess = this.#attempts.findLastIndex(({ ended }) => ended !== 'failed');
-    const compensated = new Set(this.#attempts.flatMap(({ causes, ended }) => (ended ? [] : causes)));
+    const lastCompensation = this.#attempts.findLastIndex(({ ended, mayCompensate }) => ended === undefined && mayCompensate());
     const runsAgain = (failure: Failure): boolean => {
       // Without a later attempt, it is either not stored, or this try has crashed before the fallback of an earlier one.
       const isFollowed = failure.begun < this.#attempts.length;
       const isRethrown =
-        errors.has(failure.error) && !('isTransient' in failure.outcome) && (collected.has(failure.error) || !compensated.has(failure));
+        errors.has(failure.error) &&
+        !('isTransient' in failure.outcome) &&
+        (collected.has(failure.error) || failure.begun > lastCompensation);
       return isForced || (isFollowed && failure.begun > lastSuccess) || (isRethrown && (isFollowed || !failure.isReplayed));
     };
     return {

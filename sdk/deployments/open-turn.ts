@@ -22,6 +22,7 @@ const OUTPUT_KEY = '\noutput';
 /** The asks and steps of `start` are not compared between tries. */
 const UNORDERED: OrderedRequest = {
   hasFailedBefore: () => true,
+  hasEnded: () => true,
   inOrder: () => Promise.resolve(),
   computes: () => () => false,
   failed() {},
@@ -114,7 +115,6 @@ export class OpenTurn {
     this.#order = new ResultOrder({
       scheduler: host.scheduler,
       hasPendingWork,
-      onTaskEnd: () => this.#outcomes.endTask(),
       onPause,
       fail: (error) => this.fail(error),
     });
@@ -156,7 +156,7 @@ export class OpenTurn {
     const history = this.#order.historyAfterCrash();
     const note = this.#isForced
       ? `the next try runs ${replayed} again`
-      : `a retry gets the same failure of ${replayed}, because the turn has gone on from it: \`--force\` discards that failure`;
+      : `a retry gets the same failure of ${replayed}, because the turn has gone on from it: \`--force\` discards that failure, and so does a handler that throws it in an \`AggregateError\``;
     return {
       outcome: replayed === undefined ? crash : { ...crash, message: truncated(`${crash.message} (${note})`) },
       ...(rethrown.length > 0 && { rethrown: rethrown.slice(-MAX_KEYS) }),
@@ -370,7 +370,7 @@ export class OpenTurn {
     if (ordered === undefined) throw this.#differs(name);
     if (this.output !== undefined && !this.isStarting) void this.#storeOutput(this.output);
     this.#stepRequests.push(...this.#outcomes.take());
-    return { ordered, attempt: this.#outcomes.begin(name, action) };
+    return { ordered, attempt: this.#outcomes.begin(name, action, ordered.hasEnded) };
   }
 
   /** Ends a tentative try. */

@@ -23,11 +23,14 @@ interface OwnWait extends Wait {
   /** It is a step that is being computed, so its earlier end does not count. The number of the turn's ends before that. */
   computesAfter?: number;
   deliver?: () => void;
+  hasEnded?: true;
 }
 
 /** An ask or a step. */
 export interface OrderedRequest {
   readonly hasFailedBefore: () => boolean;
+  /** Whether the handler has got the outcome while its turn lasted. */
+  readonly hasEnded: () => boolean;
   /** Call it when the outcome is known. It resolves when the handler may get that. */
   readonly inOrder: () => Promise<void>;
   /** Call it when a step begins to compute. The result tells whether another wait has ended since. */
@@ -42,8 +45,6 @@ export interface OrderedRequest {
 interface OrderHost {
   readonly scheduler: Host['scheduler'];
   readonly hasPendingWork: () => boolean;
-  /** The task in which the handler has got an outcome is over. */
-  readonly onTaskEnd: () => void;
   /** No further result can be delivered for now. */
   readonly onPause: () => void;
   readonly fail: (error: unknown) => void;
@@ -112,6 +113,7 @@ export class ResultOrder {
     if (!this.#begin(wait)) return undefined;
     return {
       hasFailedBefore: () => this.history.hasFailedBefore(wait.id),
+      hasEnded: () => wait.hasEnded === true,
       inOrder: () => new Promise((resolve) => this.#add(wait, resolve)),
       computes: () => {
         wait.computesAfter = this.#ends;
@@ -171,6 +173,7 @@ export class ResultOrder {
   #end(wait: OwnWait): void {
     this.#open.delete(wait);
     if (this.#isClosed) return;
+    wait.hasEnded = true;
     this.history.add('-', wait);
     this.#ends += 1;
     if (wait.isTimer) this.#lastTimerEnd = this.#ends;
@@ -190,11 +193,10 @@ export class ResultOrder {
 
   /** Each result gets a task of its own, in which its branch runs until it waits. */
   #resume(): void {
-    const { scheduler, onTaskEnd, onPause, fail } = this.#host;
+    const { scheduler, onPause, fail } = this.#host;
     this.#poll?.cancel();
     this.isDelivering = true;
     scheduler.yieldThen(() => {
-      onTaskEnd();
       const [first] = this.#ready;
       this.#missing = undefined;
       if (first === undefined || (!this.#isClosed && this.#mustWait(first))) {

@@ -63,7 +63,7 @@ it('gives a new step its result in time while another branch replays its timers'
         ),
       );
     const [paid] = await Promise.allSettled([paying, pause(3_000).then(() => entity.once('pack', () => 1))]);
-    return paid.status === 'rejected' ? fail(paid.reason) : paid.value;
+    return paid.status === 'rejected' ? fail(new AggregateError([paid.reason])) : paid.value;
   });
   expect(results).toEqual(['paid']);
 });
@@ -96,6 +96,31 @@ it('does not run a failed step again after its lock was released, unless that is
   await grid.retry(1, { force: true });
   await grid.advance(30_000);
   expect(results).toEqual([false]);
+});
+
+it.each<[string, (given: Try) => Promise<unknown>]>([
+  ['with the same kind of ask', () => Promise.resolve()],
+  ['after a pause', ({ pause }) => pause(500)],
+  ['after another branch has ended', ({ entity, pause }) => entity.once('other', () => pause(100))],
+])('does not credit an account after its debit was refunded %s', async (_, beforeRefund) => {
+  let credits = 0;
+  const { errors } = await settled(async (given) => {
+    const account = given.entity.get(Job, 'account');
+    await account.add(-100);
+    const credit = given.entity.once('credit', () => (given.number === 1 ? fail() : (credits += 1)));
+    const [credited] = await Promise.allSettled([credit, beforeRefund(given)]);
+    return credited.status === 'rejected' && account.add(100).then(() => fail(credited.reason));
+  });
+  expect([credits, await errors()]).toEqual([0, [expect.stringContaining("a retry gets the same failure of the step 'credit'")]]);
+});
+
+it('runs a failed step again although a pool has given its place to the next item', async () => {
+  const { results, errors } = await settled(({ entity, number }) => {
+    const add = (id: string) => entity.get(Job, id).add(1);
+    const first = entity.once('first', () => number === 1 && fail());
+    return Promise.all([add('c'), first, first.catch(() => {}).then(() => add('b'))]).then(() => 'done');
+  });
+  expect([results, await errors()]).toEqual([['done'], []]);
 });
 
 it('runs a failed step again that the turn has collected among steps of other kinds', async () => {
