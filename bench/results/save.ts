@@ -24,7 +24,6 @@ export function describeRun(bench: string, options: StoredRun['options']): RunCo
     options: { ...options, trace: options.trace && path.basename(options.trace) },
     machine: `${processor}, ${Math.round(os.totalmem() / 2 ** 30)} GiB, ${os.type()}, Node ${process.versions.node}`,
     origin: {
-      kind: 'saved',
       date: new Date().toISOString().slice(0, 10),
       commit: git('rev-parse', '--short', 'HEAD'),
       uncommittedChanges: git('status', '--porcelain', '--', ':!*.md', ':!bench/results/runs.json') !== '',

@@ -1,6 +1,6 @@
 import { describeTarget } from '#bench/benchmark.ts';
 import { readMethods } from '#bench/results/methods.ts';
-import { isMissed, readRuns, type StoredRun, valuesOf } from '#bench/results/runs.ts';
+import { isMissed, readRuns, type StoredRun } from '#bench/results/runs.ts';
 
 import { table } from './markdown.ts';
 
@@ -21,18 +21,16 @@ function blocksOf(run: StoredRun): string[] {
   const labels = Object.keys({ ...run.figures, ...run.targets });
   const rows = [...labels.map((label) => rowOf(run, label)), ...run.absent.map((name) => [`baseline ${name}`, '**not run**', ''])];
   const tables = rows.length > 0 ? [table(['figure', 'measured', 'target'], rows)] : [];
-  return [captionOf(run), ...tables, ...(run.origin.kind === 'transcribed' ? run.origin.notes : [])];
+  return [captionOf(run), ...tables];
 }
 
 function captionOf({ bench, options, machine, origin }: StoredRun): string {
   const flags = Object.entries(options).map(([name, value]) => (value === true ? `--${name}` : `--${name} ${value}`));
   const run = `\`${[bench, ...flags].join(' ')}\` on ${machine}.`;
-  if (origin.kind === 'transcribed') return `${run} _Transcribed from the published results, not saved by a run._`;
   return `${run} _Saved on ${origin.date} at commit ${origin.commit}${origin.uncommittedChanges ? ', with uncommitted changes' : ''}._`;
 }
 
 function rowOf(run: StoredRun, label: string): string[] {
-  const values = valuesOf(run, label).map((value) => value.toLocaleString('en', { maximumFractionDigits: 6 }));
-  const measured = values.join(' to ') || 'no result';
+  const measured = run.figures[label]?.toLocaleString('en', { maximumFractionDigits: 6 }) ?? 'no result';
   return [`\`${label}\``, isMissed(run, label) ? `**${measured}**` : measured, describeTarget(run.targets[label])];
 }

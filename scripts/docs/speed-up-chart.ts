@@ -42,7 +42,7 @@ function plotted(point: (typeof POINTS)[number], runs: readonly StoredRun[]): st
   const { bench, figure, shards, shardSeconds } = point;
   // A quick run has fewer shards.
   const seconds = runs.find((run) => run.bench === bench && !run.options.quick && figure in run.figures)?.figures[figure];
-  if (typeof seconds !== 'number') throw new Error(`the chart needs the figure ${figure}: run \`npm run bench -- ${bench} --save\``);
+  if (seconds === undefined) throw new Error(`the chart needs the figure ${figure}: run \`npm run bench -- ${bench} --save\``);
   const speedUp = (shards * shardSeconds) / seconds;
   const job = `${shards.toLocaleString('en')} ${point.what}, ${shardSeconds} s each`;
   const label = `<tspan font-weight="bold">${speedUp.toFixed(speedUp < 10 ? 1 : 0)}×</tspan> for ${job}`;

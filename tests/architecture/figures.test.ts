@@ -4,7 +4,7 @@ import path from 'node:path';
 
 import { describe, expect, it } from 'vitest';
 
-import { isMissed, readRuns, type StoredRun, valuesOf } from '#bench/results/runs.ts';
+import { isMissed, readRuns, type StoredRun } from '#bench/results/runs.ts';
 import { ROOT } from '#runtime/programs/locations.js';
 
 const PERFORMANCE = 'docs/reference/performance.md';
@@ -19,8 +19,7 @@ function writtenLike(copy: string, run: StoredRun, label: string): string {
   const decimals = /\.(\d+)/.exec(copy)?.[1]?.length ?? 0;
   const divisor = label.endsWith('Ms') && unit === ' s' ? 1_000 : 1;
   const format = new Intl.NumberFormat('en', { minimumFractionDigits: decimals, maximumFractionDigits: decimals });
-  const values = valuesOf(run, label).map((value) => format.format(value / divisor));
-  return values.join(' to ') + unit;
+  return format.format(run.figures[label] / divisor) + unit;
 }
 
 /** The machine that the last table or paragraph of a text names, as in "on the Xeon". */
@@ -79,8 +78,8 @@ describe('the comparison', () => {
     bench: 'cli',
     options: {},
     machine: 'a Xeon',
-    origin: { kind: 'transcribed', notes: [] },
-    figures: { runMs: 1_234, ratio: [1, 3] },
+    origin: { date: '2027-01-01', commit: 'abc', uncommittedChanges: false },
+    figures: { runMs: 1_234, ratio: 3 },
     targets: { ratio: { atMost: 2 } },
     absent: [],
   };
@@ -94,7 +93,7 @@ describe('the comparison', () => {
     ['[5 ms](benchmarks.md#cli "runMs")', 'write [1,234 ms] instead of [5 ms]'],
     ['[5 ms](benchmarks.md#cli "trace:runMs")', 'write [7 ms]'],
     ['[**1.2 s**](benchmarks.md#cli "runMs")', 'write [1.2 s]'],
-    ['[1](benchmarks.md#cli "ratio")', 'write [**1 to 3**]'],
+    ['[1](benchmarks.md#cli "ratio")', 'write [**3**]'],
     ['[1](benchmarks.md#cli "renamed")', 'no stored run of cli has this figure'],
     ['| on the EPYC |\n| [1.2 s](benchmarks.md#cli "runMs") |', 'name its machine (a Xeon)'],
   ])('corrects %j', (markdown, correction) => {

@@ -6,7 +6,15 @@ import { speedUpChart } from '../../../scripts/docs/speed-up-chart.ts';
 
 function fleetRun(seconds: number, options: StoredRun['options']): StoredRun {
   const figures = { 'fleet.seconds': seconds };
-  return { bench: 'speed-up', options, machine: 'a Xeon', origin: { kind: 'transcribed', notes: [] }, figures, targets: {}, absent: [] };
+  return {
+    bench: 'speed-up',
+    options,
+    machine: 'a Xeon',
+    origin: { date: '2027-01-01', commit: 'abc', uncommittedChanges: false },
+    figures,
+    targets: {},
+    absent: [],
+  };
 }
 
 it('plots the newest full run, and marks its slots as simulated', () => {
