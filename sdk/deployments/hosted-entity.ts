@@ -129,12 +129,12 @@ export class HostedEntity {
     this.#turn = turn;
     const ref = (this.#ref = this.#spawn(kind));
     // No handler has the empty name, so this ask only waits for the start.
-    const started = ref.turn({ name: '', payload: undefined }, { timeoutMs }).then(
-      () => null,
-      () => null,
-    );
-    const failure = await Promise.race([turn.failure, started]);
-    await this.#worker.system.stop(ref);
+    const failure = await new Promise<{ readonly error: unknown } | null>((resolve) => {
+      turn.fail = (error) => resolve({ error });
+      const onStarted = (): void => resolve(null);
+      ref.turn({ name: '', payload: undefined }, { timeoutMs }).then(onStarted, onStarted);
+    });
+    if (failure === null) await this.#worker.system.stop(ref);
     return failure;
   }
 
@@ -175,7 +175,10 @@ export class HostedEntity {
       turn.fail(new Error(`the turn exceeded its time limit of ${turnMs / 1_000} s`, cause && { cause }));
       onLimit();
     });
-    const ended = await Promise.race([turn.failure, this.#handle(message, turn, audience, turnMs).catch((error: unknown) => ({ error }))]);
+    const ended = await new Promise<Outcome | { readonly error: unknown }>((resolve) => {
+      turn.fail = (error) => resolve({ error });
+      this.#handle(message, turn, audience, turnMs).then(resolve, turn.fail);
+    });
     if ('error' in ended) {
       this.#stop();
       await Promise.race([isOver, turn.finishSteps(ended.error)]);
@@ -210,24 +213,21 @@ export class HostedEntity {
     if (this.#turn !== turn) throw new Error('the turn has ended while its payload was checked');
     turn.isStarting = this.#ref === null;
     this.#ref ??= this.#spawn(kind);
-    const handled = this.#ref.turn({ name, payload }, { timeoutMs: turnMs + 1_000 });
+    let outcome: Outcome;
     this.#worker.handlers.open += 1;
-    const outcome = await handled
-      .finally(() => (this.#worker.handlers.open -= 1))
-      .then(
-        (reply): Outcome => ({
-          type: 'reply',
-          value: audience === 'nobody' ? '' : encodeFor(audience, reply, 'reply'),
-          ...(turn.parts.count > 0 && { parts: turn.parts.count }),
-        }),
-        (error: unknown): Outcome => {
-          if (error instanceof ActorCrashed) throw error.cause;
-          // Nobody could be told of the refusal of a tell or a timer.
-          if (!Refusal.is(error) || error instanceof ActorClosed || isFailedAsk(error) || audience === 'nobody') throw error;
-          const isTransient = audience === 'entity' && (!turn.hasEffects || Number.isFinite(error.retryAfterMs));
-          return { ...refusalOf(error, audience), ...(isTransient && { isTransient }) };
-        },
-      );
+    try {
+      const reply = await this.#ref.turn({ name, payload }, { timeoutMs: turnMs + 1_000 });
+      const encoded = audience === 'nobody' ? '' : encodeFor(audience, reply, 'reply');
+      outcome = { type: 'reply', value: encoded, ...(turn.parts.count > 0 && { parts: turn.parts.count }) };
+    } catch (error) {
+      if (error instanceof ActorCrashed) throw error.cause;
+      // Nobody could be told of the refusal of a tell or a timer.
+      if (!Refusal.is(error) || error instanceof ActorClosed || isFailedAsk(error) || audience === 'nobody') throw error;
+      const isTransient = audience === 'entity' && (!turn.hasEffects || Number.isFinite(error.retryAfterMs));
+      outcome = { ...refusalOf(error, audience), ...(isTransient && { isTransient }) };
+    } finally {
+      this.#worker.handlers.open -= 1;
+    }
     const isRead = outcome.type === 'reply' && audience === 'entity' && (await turn.isRead());
     await turn.answered();
     return isRead ? { ...outcome, isRead } : outcome;

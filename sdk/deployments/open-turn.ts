@@ -58,8 +58,7 @@ export class OpenTurn {
   readonly timers = new Map<string, Turn['timers'][number]>();
   /** The size of the tells and requests that the worker holds. */
   bytes = 0;
-  /** Resolves if the turn fails outside its handler. */
-  readonly failure: Promise<{ readonly error: unknown }>;
+  /** Ends the turn from outside its handler. Whoever runs the turn sets it. */
   fail: (error: unknown) => void = () => {};
   readonly #host: Host;
   readonly #committed: Uint8Array | null;
@@ -124,7 +123,6 @@ export class OpenTurn {
       if (!firstAskers.has(ask)) firstAskers.set(ask, token);
       return firstAskers.get(ask) !== token;
     };
-    this.failure = new Promise((resolve) => void (this.fail = (error) => resolve({ error })));
   }
 
   /** Whether the turn waits for the answer to a request. */

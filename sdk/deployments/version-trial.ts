@@ -62,7 +62,7 @@ export class VersionTrial {
     Object.assign(turn, { ask: hang, once: hang });
     const givenUp = new Promise<'given up'>((resolve) => void (this.#giveUp = () => resolve('given up')));
     const limit = host.scheduler.after(limitMs, this.#giveUp);
-    const result = await Promise.race([turn.failure, entity.tryStart(kind, turn, 2 * limitMs), givenUp]);
+    const result = await Promise.race([entity.tryStart(kind, turn, 2 * limitMs), givenUp]);
     limit.cancel();
     entity.close();
     if (result !== 'given up') return result;
