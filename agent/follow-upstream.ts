@@ -46,6 +46,8 @@ export async function followUpstream(
   let queries = 0;
   let timer: Cancellable | undefined;
   let isCancelled = false;
+  /** A request has failed since the last poll began. */
+  let isSuspect = false;
   let stopped = newStop();
   let unreached = 0;
 
@@ -59,6 +61,7 @@ export async function followUpstream(
       model: id,
       traits,
       stopped: stopped.signal,
+      onFailure: readNow,
       onTemplate: () => offers.observe(engine, { takesTools: true }),
     });
     return {
@@ -131,13 +134,33 @@ export async function followUpstream(
     listed = null;
     // A server that only answers late may be busy with the grid's requests.
     const isUnreached = error instanceof ServedError && error.cause instanceof TypeError;
-    if (isUnreached || (error instanceof ServedError && (error.status ?? 0) >= 500)) registerAgain(() => true);
+    if (isUnreached || (error instanceof ServedError && (error.status ?? 0) >= 500)) {
+      registerAgain(() => true);
+      // The next answer must not count as a second restart.
+      marker = undefined;
+      lastCards.clear();
+    }
     unreached = isUnreached ? unreached + 1 : 0;
     if (unreached >= MAX_UNREACHED) stopped.abort();
   }
 
+  function poll(): void {
+    timer = undefined;
+    isSuspect = false;
+    void read().catch(failed).then(readLater);
+  }
+
   function readLater(): void {
-    if (!isCancelled) timer = host.scheduler.after(UPSTREAM_POLL_MS, () => void read().catch(failed).then(readLater));
+    if (!isCancelled) timer = host.scheduler.after(isSuspect && listed !== null ? 0 : UPSTREAM_POLL_MS, poll);
+  }
+
+  /** A restart breaks the running requests, and the answers after it must have a new registration. */
+  function readNow(): void {
+    if (isSuspect || listed === null) return;
+    isSuspect = true;
+    if (timer === undefined) return;
+    timer.cancel();
+    readLater();
   }
 
   await read().catch((cause: unknown) => {

@@ -125,17 +125,15 @@ export class HostedEntity {
   }
 
   /** Runs only `start`, within a turn that is never reported, and stops the actor again. Resolves to its crash, if there is one. */
-  async tryStart(kind: LoadedKind, turn: OpenTurn, timeoutMs: number): Promise<{ readonly error: unknown } | null> {
+  tryStart(kind: LoadedKind, turn: OpenTurn, timeoutMs: number): Promise<{ readonly error: unknown } | null> {
     this.#turn = turn;
     const ref = (this.#ref = this.#spawn(kind));
     // No handler has the empty name, so this ask only waits for the start.
-    const failure = await new Promise<{ readonly error: unknown } | null>((resolve) => {
+    return new Promise((resolve) => {
       turn.fail = (error) => resolve({ error });
-      const onStarted = (): void => resolve(null);
-      ref.turn({ name: '', payload: undefined }, { timeoutMs }).then(onStarted, onStarted);
+      const stop = (): Promise<void> => this.#worker.system.stop(ref).then(() => resolve(null));
+      ref.turn({ name: '', payload: undefined }, { timeoutMs }).then(stop, stop);
     });
-    if (failure === null) await this.#worker.system.stop(ref);
-    return failure;
   }
 
   /** The entity's actor has crashed. Between turns nothing is lost, because the next message starts it from what it has saved. */
@@ -213,21 +211,23 @@ export class HostedEntity {
     if (this.#turn !== turn) throw new Error('the turn has ended while its payload was checked');
     turn.isStarting = this.#ref === null;
     this.#ref ??= this.#spawn(kind);
-    let outcome: Outcome;
-    this.#worker.handlers.open += 1;
-    try {
-      const reply = await this.#ref.turn({ name, payload }, { timeoutMs: turnMs + 1_000 });
-      const encoded = audience === 'nobody' ? '' : encodeFor(audience, reply, 'reply');
-      outcome = { type: 'reply', value: encoded, ...(turn.parts.count > 0 && { parts: turn.parts.count }) };
-    } catch (error) {
-      if (error instanceof ActorCrashed) throw error.cause;
-      // Nobody could be told of the refusal of a tell or a timer.
-      if (!Refusal.is(error) || error instanceof ActorClosed || isFailedAsk(error) || audience === 'nobody') throw error;
-      const isTransient = audience === 'entity' && (!turn.hasEffects || Number.isFinite(error.retryAfterMs));
-      outcome = { ...refusalOf(error, audience), ...(isTransient && { isTransient }) };
-    } finally {
-      this.#worker.handlers.open -= 1;
-    }
+    const { handlers } = this.#worker;
+    handlers.open += 1;
+    const outcome = await this.#ref.turn({ name, payload }, { timeoutMs: turnMs + 1_000 }).then(
+      (reply): Outcome => {
+        handlers.open -= 1;
+        const encoded = audience === 'nobody' ? '' : encodeFor(audience, reply, 'reply');
+        return { type: 'reply', value: encoded, ...(turn.parts.count > 0 && { parts: turn.parts.count }) };
+      },
+      (error: unknown): Outcome => {
+        handlers.open -= 1;
+        if (error instanceof ActorCrashed) throw error.cause;
+        // Nobody could be told of the refusal of a tell or a timer.
+        if (!Refusal.is(error) || error instanceof ActorClosed || isFailedAsk(error) || audience === 'nobody') throw error;
+        const isTransient = audience === 'entity' && (!turn.hasEffects || Number.isFinite(error.retryAfterMs));
+        return { ...refusalOf(error, audience), ...(isTransient && { isTransient }) };
+      },
+    );
     const isRead = outcome.type === 'reply' && audience === 'entity' && (await turn.isRead());
     await turn.answered();
     return isRead ? { ...outcome, isRead } : outcome;

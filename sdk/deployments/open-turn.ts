@@ -22,7 +22,6 @@ const OUTPUT_KEY = '\noutput';
 /** The asks and steps of `start` are not compared between tries. */
 const UNORDERED: OrderedRequest = {
   hasFailedBefore: () => true,
-  hasEnded: () => true,
   inOrder: () => Promise.resolve(),
   computes: () => () => false,
   failed() {},
@@ -74,7 +73,9 @@ export class OpenTurn {
   readonly #crashedAsks = new Map<string, string>();
   readonly #steps = new Map<string, Promise<unknown>>();
   readonly #requests: Request[] = [];
-  readonly #stepRequests: StepRequest[] = [];
+  #stepRequests: StepRequest[] = [];
+  /** The handled failures that a crash has kept from being stored. */
+  readonly #unstored = new Set<string>();
   readonly #reused: string[] = [];
   readonly #outcomes = new HandledOutcomes();
   readonly #withdrawn: string[] = [];
@@ -150,11 +151,11 @@ export class OpenTurn {
 
   /** What the retry of this turn needs to know of its crash. */
   afterCrash(crash: Extract<Outcome, { type: 'crash' }>): Pick<Turn, 'outcome' | 'rethrown' | 'unusedReads' | 'hasUsedId' | 'history'> {
-    const { rethrown, unusedReads, replayed } = this.#outcomes.afterCrash(this.#crashedWith?.error, this.#isForced);
+    const { rethrown, unusedReads, replayed } = this.#outcomes.afterCrash(this.#crashedWith?.error, this.#isForced, this.#unstored);
     const history = this.#order.historyAfterCrash();
     const note = this.#isForced
       ? `the next try runs ${replayed} again`
-      : `a retry gets the same failure of ${replayed}, because the turn has gone on from it: \`--force\` discards that failure, and so does a handler that throws it in an \`AggregateError\``;
+      : `a retry gets the same failure of ${replayed}, because the turn has gone on from it. Unless the turn has undone earlier work since, as with a refund, \`--force\` or an \`AggregateError\` may discard that failure`;
     return {
       outcome: replayed === undefined ? crash : { ...crash, message: truncated(`${crash.message} (${note})`) },
       ...(rethrown.length > 0 && { rethrown: rethrown.slice(-MAX_KEYS) }),
@@ -240,7 +241,7 @@ export class OpenTurn {
     const continues = this.#crashedAsks.get(name);
     this.#crashedAsks.delete(name);
     this.#reserveRequest(send.payload.length);
-    const { ordered, attempt } = this.#begin(key, `the ask of ${target} '${send.message}'`, `${send.kind}\n${send.message}`);
+    const { ordered, attempt } = this.#begin(key, `the ask of ${target} '${send.message}'`);
     this.#isHeldCurrent = false;
     const startTimer = () =>
       this.#host.scheduler.after(timeoutMs, () => {
@@ -251,7 +252,7 @@ export class OpenTurn {
       timer.cancel();
       timer = startTimer();
     });
-    const isWarm = this.#isWarm(attempt.action);
+    const isWarm = this.#isWarm(`${send.kind}\n${send.message}`);
     const handled = this.#answers.get(failedKey(key));
     if (handled !== undefined) this.#answers.set(key, handled);
     const request: Request = {
@@ -320,6 +321,10 @@ export class OpenTurn {
   /** After a crash, resolves when the steps that have begun are stored or have failed, so that a retry does not repeat one that could end. */
   async finishSteps(thrown: unknown): Promise<void> {
     this.#crashedWith = { error: thrown };
+    // A pool of promises begins its next ask just before the crash. Unsent, that does not make the failure before it final.
+    for (const { key } of this.#requests.splice(0)) this.#awaited.delete(key);
+    for (const { key, step } of this.#stepRequests) if (step === undefined) this.#unstored.add(key);
+    this.#stepRequests = this.#stepRequests.filter(({ step }) => step !== undefined);
     this.#order.close();
     await Promise.allSettled(this.#steps.values());
   }
@@ -362,13 +367,13 @@ export class OpenTurn {
   }
 
   /** Stores what has led to an ask or a step, before that takes effect. */
-  #begin(key: string, name: string, action: string): { readonly ordered: OrderedRequest; readonly attempt: Attempt } {
+  #begin(key: string, name: string): { readonly ordered: OrderedRequest; readonly attempt: Attempt } {
     if (this.#crashedWith !== undefined) throw new Error('the turn has crashed');
     const ordered = this.isStarting ? UNORDERED : this.#order.begin(key, name, () => this.#held.has(key));
     if (ordered === undefined) throw this.#differs(name);
     if (this.output !== undefined && !this.isStarting) void this.#storeOutput(this.output);
     this.#stepRequests.push(...this.#outcomes.take());
-    return { ordered, attempt: this.#outcomes.begin(name, action, ordered.hasEnded) };
+    return { ordered, attempt: this.#outcomes.begin(name) };
   }
 
   /** Ends a tentative try. */
@@ -392,10 +397,10 @@ export class OpenTurn {
       committed: this.#committed,
       isForced: this.#isForced,
       outcomes: this.#outcomes,
-      begin: (step, action) => {
+      begin: (step) => {
         const key = this.#keyOf(`\nstep\n${step}`);
         this.#reserveRequest(0);
-        return { request: { key, step, ...(this.isStarting && { ofStart: true }) }, ...this.#begin(key, `the step '${step}'`, action) };
+        return { request: { key, step, ...(this.isStarting && { ofStart: true }) }, ...this.#begin(key, `the step '${step}'`) };
       },
       lookUp: (request) => this.#request(request.key, 0, () => this.#stepRequests.push(request)),
       store: (...args) => this.#store(...args),

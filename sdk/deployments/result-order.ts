@@ -23,14 +23,11 @@ interface OwnWait extends Wait {
   /** It is a step that is being computed, so its earlier end does not count. The number of the turn's ends before that. */
   computesAfter?: number;
   deliver?: () => void;
-  hasEnded?: true;
 }
 
 /** An ask or a step. */
 export interface OrderedRequest {
   readonly hasFailedBefore: () => boolean;
-  /** Whether the handler has got the outcome while its turn lasted. */
-  readonly hasEnded: () => boolean;
   /** Call it when the outcome is known. It resolves when the handler may get that. */
   readonly inOrder: () => Promise<void>;
   /** Call it when a step begins to compute. The result tells whether another wait has ended since. */
@@ -113,7 +110,6 @@ export class ResultOrder {
     if (!this.#begin(wait)) return undefined;
     return {
       hasFailedBefore: () => this.history.hasFailedBefore(wait.id),
-      hasEnded: () => wait.hasEnded === true,
       inOrder: () => new Promise((resolve) => this.#add(wait, resolve)),
       computes: () => {
         wait.computesAfter = this.#ends;
@@ -173,7 +169,6 @@ export class ResultOrder {
   #end(wait: OwnWait): void {
     this.#open.delete(wait);
     if (this.#isClosed) return;
-    wait.hasEnded = true;
     this.history.add('-', wait);
     this.#ends += 1;
     if (wait.isTimer) this.#lastTimerEnd = this.#ends;

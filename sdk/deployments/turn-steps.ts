@@ -27,7 +27,7 @@ export interface StepHost {
   readonly committed: Uint8Array | null;
   readonly isForced: boolean;
   readonly outcomes: HandledOutcomes;
-  begin(step: string, action: string): { readonly request: StepRequest; readonly ordered: OrderedRequest; readonly attempt: Attempt };
+  begin(step: string): { readonly request: StepRequest; readonly ordered: OrderedRequest; readonly attempt: Attempt };
   /** Resolves to a refusal if there is no record. */
   lookUp(request: StepRequest): Promise<Outcome>;
   store(request: StepRequest, outcome: Outcome, ordered: OrderedRequest): Promise<Outcome>;
@@ -67,7 +67,7 @@ export class TurnSteps {
   async run(step: string, compute: () => unknown, readInputs: () => StepInputs): Promise<unknown> {
     const turn = this.#turn;
     const source = hashOf(sourceOf(compute));
-    const { ordered, attempt, ...begun } = turn.begin(step, source);
+    const { ordered, attempt, ...begun } = turn.begin(step);
     const request = { ...begun.request, origin: `${source} ${this.#state}` };
     const known = await turn.lookUp(request);
     const failed = (error: unknown): unknown => {

@@ -127,6 +127,8 @@ describe.each(RELEASES)('a grid of release $commit after an upgrade', ({ commit,
     if (format >= 4) {
       await writeFile(file('nightly.json'), JSON.stringify({ version: 1, name: 'nightly', run: 'echo {date} $TZ', workdir: false }));
       oldSchedule = await json(released, 'schedules', 'create', 'nightly', 'nightly.json', '--cron', '0 3 1-7 2 */7', '--tz', 'Asia/Tokyo');
+      // The release warned of this expression, whose days stay as they were.
+      if (format >= 5) oldSchedule = { ...oldSchedule, warnings: [] };
     }
     await json(released, 'db', 'export', 'grid.export', '--data', 'data');
 

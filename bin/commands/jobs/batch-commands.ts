@@ -102,7 +102,7 @@ export function batchCommands(program: Command): void {
     .option('--schema <file>', 'JSON Schema of an object; each field becomes a column')
     .option('--query <text>', 'query of a reranker')
     .option('--truncate', 'embed or rerank the start of a text that is longer than the context')
-    .option('--revision <text>', 'reuse only the answers of runs with this text; a new one asks about all rows again', once)
+    .option('--revision <text>', 'a new text asks about all rows again, and later runs keep it', once)
     .option('--same-weights', 'also reuse the answers that the model’s server gave before it restarted')
     .option('--limit <n>', 'ask only about the first rows')
     .option('--max-tokens <n>', 'longest answer, including its reasoning (default: 1024)')

@@ -15,7 +15,7 @@ export interface TableFlags extends TableSource, Omit<QuestionFlags, 'prompt'> {
   /** The path of a JSON Schema. */
   readonly schema?: string | undefined;
   readonly limit?: number | undefined;
-  /** Answers are reused only between runs with the same one. */
+  /** Answers are reused only between runs with the same one. Default: that of the table's latest batch. */
   readonly revision?: string | undefined;
   /** The user states that the model's server has kept its weights through its restarts. */
   readonly sameWeights?: boolean | undefined;
@@ -48,8 +48,9 @@ export async function planTable(host: TableHost, packing: Packing, given: TableF
   const tableOf = ({ fingerprint }: CallableModel): string => digestOf(fingerprint, flags.prompt, csv ?? jsonl ?? each?.[0]);
   let model = await host.api.callableModel(given.model);
   if (given.sameWeights === true) model = { ...model, registrations: undefined };
-  if (model.registrations?.length && (hasAnswers || (await batchesOf(host, tableOf(model))).length > 0))
-    model = await afterNextPoll(host, given.model);
+  const [latest] = await batchesOf(host, tableOf(model));
+  if (model.registrations?.length && (hasAnswers || latest !== undefined)) model = await afterNextPoll(host, given.model);
+  const revision = given.revision ? digestOf(given.revision) : latest?.metadata?.['revision'];
   const schemaText = schema && (await readWhole(await sourceOf(packing, schema, '--schema'))).lines.join('');
   const questions = questionsOf(model, flags, schemaText);
   const table = await readInputTable(packing, given, placeholdersOf(flags));
@@ -59,6 +60,7 @@ export async function planTable(host: TableHost, packing: Packing, given: TableF
     table: tableOf(model),
     model: model.id,
     name: name.slice(0, 200),
+    ...(revision && { revision }),
   };
   const fillerOf = rowFiller(table, flags, questions);
   return new TableRun(host, {
@@ -67,7 +69,8 @@ export async function planTable(host: TableHost, packing: Packing, given: TableF
     table: { ...table, rows: table.rows.slice(0, limit) },
     fillerOf,
     metadata,
+    sameWeights: given.sameWeights === true,
     // The context decides where a text is truncated.
-    revision: `${given.revision ?? ''}${given.truncate === true ? `\n${model.context_length}` : ''}`,
+    revision: `${revision ?? ''}${given.truncate === true ? `\n${model.context_length}` : ''}`,
   });
 }

@@ -64,6 +64,8 @@ interface Plan {
   readonly questions: Questions;
   readonly table: InputTable;
   readonly revision: string;
+  /** Restarts do not count, so the latest batch with a request decides whether it has an answer. */
+  readonly sameWeights: boolean;
   readonly fillerOf: ReturnType<typeof rowFiller>;
   readonly metadata: { readonly table: string; readonly model: string; readonly name: string };
 }
@@ -116,17 +118,21 @@ export class TableRun {
 
   /** Collects earlier answers, joins the running batches that have missing ones, and submits the rest. */
   async start(stored: StoredAnswers = { batches: [], answers: new Map() }): Promise<void> {
-    for (const [id, answer] of stored.answers) if (this.#requests.has(id)) this.#accept(id, answer);
     const { api, follow } = this.#host;
-    const isAllKept = this.#answers.size === stored.answers.size;
+    const { sameWeights, metadata } = this.#plan;
+    const acceptStored = (): void => stored.answers.forEach((answer, id) => this.#accept(id, answer));
+    if (!sameWeights) acceptStored();
+    const isAllKept = !sameWeights && this.#answers.size === stored.answers.size;
     const running: Batch[] = [];
-    for (const found of await this.#retry(() => batchesOf(this.#host, this.#plan.metadata.table))) {
+    for (const found of await this.#retry(() => batchesOf(this.#host, metadata.table))) {
       const batch = found.status === 'cancelling' ? await follow(() => api.batch(found.id), hasEnded) : found;
       if (!hasEnded(batch)) running.push(batch);
       else if (isAllKept && stored.batches.includes(batch.id)) this.#collected.add(batch.id);
       // Its files may have been deleted. The requests are then sent again.
       else if (this.#answers.size < this.#requests.size) await this.#retry(() => this.#collect(batch)).catch(() => {});
+      if (sameWeights) await this.#retry(() => this.#noteUnanswered(batch)).catch(() => {});
     }
+    if (sameWeights) acceptStored();
     const inputs = new Map<Batch, string[]>();
     for (const batch of this.#answers.size < this.#requests.size ? running : []) {
       // A batch that has ended since has lost its input.
@@ -138,14 +144,21 @@ export class TableRun {
     for (const [batch, ids] of inputs) this.#join(batch, ids, missing);
     const outdated = [...missing].filter((id) => this.#problems.get(id) === RESTARTED).length;
     const cause = `the model’s server has restarted and may have other weights, so it computes ${counted(outdated, 'earlier answer')} again`;
-    if (outdated > 0) this.restartNote = `${cause}. If its weights are the same, --same-weights keeps them`;
+    if (outdated > 0) this.restartNote = `${cause}. If its weights are the same, cancel this batch and use --same-weights`;
     this.#problems.clear();
     await this.#send(missing);
   }
 
   #accept(id: string, answer: Answer): void {
+    if (!this.#requests.has(id) || this.#answers.has(id) || (this.#plan.sameWeights && this.#problems.has(id))) return;
     if (this.#isCurrent(answer)) this.#answers.set(id, answer);
     else this.#problems.set(id, RESTARTED);
+  }
+
+  /** A batch has asked again for these, so an earlier answer may be one of other weights. A cancelled batch was unwanted. */
+  async #noteUnanswered(batch: Batch): Promise<void> {
+    const file = hasEnded(batch) ? (batch.status === 'completed' ? batch.error_file_id : null) : batch.input_file_id;
+    for await (const { custom_id: id } of linesOfFile<ResponseLine>(this.#host.api, file)) this.#problems.set(id, { reason: '' });
   }
 
   async #send(ids: ReadonlySet<string>): Promise<void> {
@@ -221,6 +234,7 @@ export class TableRun {
     if (notes.length === 0) return [];
     if (!generatesText(kind ?? undefined) && failures.some(({ code }) => code === 'context_length_exceeded'))
       notes.push('to use only the start of a long text, add --truncate, or choose "Truncate long texts" in the form');
+    if (failures.some(({ reason }) => reason === RESTARTED.reason)) notes.push('if its weights are the same, use --same-weights');
     notes.push(`the column "${this.#addedNames().at(-1)}" has each reason. A second run sends only new and failed rows`);
     if (
       kind === null &&

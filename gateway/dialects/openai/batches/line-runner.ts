@@ -159,7 +159,10 @@ export class LineRunner {
     // The settings apply at the start, but the file may be replaced while the line waits.
     const after = answer.status === 200 ? await this.#find(model) : null;
     const fingerprints = new Set([before, after].flatMap((found) => (found ? fingerprintOf(found) : [])));
-    const registrations = after?.registrations?.length ? after.registrations : before?.registrations;
+    const [earlier = [], later = []] = [before?.registrations, after?.registrations];
+    // If the server was replaced meanwhile, the earlier one may have answered.
+    const isOfLater = earlier.length === 0 || later.some((id) => earlier.includes(id));
+    const registrations = (isOfLater ? after : before)?.registrations;
     return await running.guard.step(async () => {
       if (running.stopped) return 0;
       if (answer.status === 200) running.models.add(model);

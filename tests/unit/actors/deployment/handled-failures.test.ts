@@ -114,6 +114,20 @@ it.each<[string, (given: Try) => Promise<unknown>]>([
   expect([credits, await errors()]).toEqual([0, [expect.stringContaining("a retry gets the same failure of the step 'credit'")]]);
 });
 
+it.each(['in Promise.any', 'before a slow refund'])('does not run a step again that has failed %s', async (how) => {
+  let credits = 0;
+  await settled(async ({ entity, number, pause }) => {
+    const move = (name: string, ms: number) => entity.once(name, () => pause(ms));
+    await move('debit', 0);
+    const credit = entity.once('credit', () => (number === 1 ? fail() : (credits += 1)));
+    return (how === 'in Promise.any' ? Promise.any([credit]) : credit).catch(async (error: unknown) => {
+      await Promise.race([move('refund', 500), pause(how === 'in Promise.any' ? 1_000 : 100)]);
+      fail(error);
+    });
+  });
+  expect(credits).toBe(0);
+});
+
 it('runs a failed step again although a pool has given its place to the next item', async () => {
   const { results, errors } = await settled(({ entity, number }) => {
     const add = (id: string) => entity.get(Job, id).add(1);

@@ -32,24 +32,27 @@
   const { key } = useSession();
   const LABELS: Record<string, string> = { '--prompt': 'Prompt', '--ask': 'Question', '--choices': 'Choices', '--schema': 'JSON Schema', '--query': 'Query' };
   const SAME_WEIGHTS = 'The server has the same weights';
+  const inFormWords = (note: string): string => note.replace('--same-weights', `“${SAME_WEIGHTS}” under “More options”`);
   /** Patterns skip hidden files. */
   const SCHEMA_FILE = '.schema.json';
   const TABLE = /\.([ct]sv|jsonl|ndjson)$/i;
 
   let files = $state.raw<readonly DroppedFile[]>([]);
-  const form = $state({ prompt: '', query: '', schema: '', isTable: false, areDocuments: false, truncate: false, revision: '', sameWeights: false, limit: null as number | null, maxTokens: null as number | null });
+  const form = $state({ prompt: '', query: '', schema: '', isTable: false, areDocuments: false, truncate: false, revision: '', limit: null as number | null, maxTokens: null as number | null });
+  /** It holds for one run, so no draft keeps it. */
+  let sameWeights = $state(false);
   const questions = $state([{ column: '', text: '', choices: '' }]);
   // A run continues only with the same texts, so they last as long as the tab.
   const draftName = $derived(`corpgrid.table.${key.slice(-6)}.${model}`);
   const [savedForm, savedQuestions] = ifPossible(() => JSON.parse(sessionStorage.getItem(untrack(() => draftName)) ?? '') as unknown[]) ?? [];
-  Object.assign(form, savedForm, { isTable: false, areDocuments: false, sameWeights: false });
+  Object.assign(form, savedForm, { isTable: false, areDocuments: false });
   Object.assign(questions, savedQuestions);
   keepDraft(untrack(() => draftName), () => ({ files, form, questions }), (kept) => {
     files = kept.files;
     Object.assign(form, kept.form);
     questions.splice(0, Infinity, ...kept.questions);
   });
-  const hasOptions = $derived(form.limit !== null || form.maxTokens !== null || form.schema !== '' || form.truncate || form.revision !== '' || form.sameWeights || (kind === undefined && form.query !== ''));
+  const hasOptions = $derived(form.limit !== null || form.maxTokens !== null || form.schema !== '' || form.truncate || form.revision !== '' || sameWeights || (kind === undefined && form.query !== ''));
   /** A result is shown only beside the settings that it was made with. */
   const settings = $derived(JSON.stringify([model, form, questions.filter(({ column, text, choices }) => column + text + choices !== '')]));
   let step = $state<string | null>(null);
@@ -91,8 +94,7 @@
     }
     const pairs = (field: 'text' | 'choices'): string[] => questions.flatMap((each) => (each[field].trim() ? `${each.column.trim() || 'answer'}=${each[field]}` : []));
     const texts = { prompt: form.prompt || undefined, query: form.query || undefined, schema: form.schema.trim() ? SCHEMA_FILE : undefined };
-    const reuse = { revision: form.revision, sameWeights: form.sameWeights };
-    return { model, ...source, ...texts, ...reuse, ask: pairs('text'), choices: pairs('choices'), truncate: form.truncate, limit: form.limit ?? undefined, maxTokens: form.maxTokens ?? undefined };
+    return { model, ...source, ...texts, revision: form.revision, sameWeights, ask: pairs('text'), choices: pairs('choices'), truncate: form.truncate, limit: form.limit ?? undefined, maxTokens: form.maxTokens ?? undefined };
   }
 
   async function run(): Promise<void> {
@@ -111,8 +113,9 @@
     task = new UploadTask<TableRunner>(new Worker(new URL('../../worker/table.worker.ts', import.meta.url), { type: 'module' }));
     try {
       const onProgress = proxy((text: string) => void (step &&= text));
-      const onRestart = proxy((note: string) => void (restartNote = note.replace('--same-weights', `“${SAME_WEIGHTS}” under “More options”`)));
+      const onRestart = proxy((note: string) => void (restartNote = inFormWords(note)));
       result = { name, ...origin, ...(await task.call((remote) => remote.run(key, all, flags, format, onProgress, onRestart), (path) => LABELS[path] ?? 'Files')) };
+      sameWeights = false;
       expirePickedFolders();
     } catch (failure) {
       if (!isCancellation(failure)) throw failure;
@@ -157,7 +160,7 @@
         <TextField label="Query" hint="Only for a reranker. The server has not said what kind this model is." bind:value={form.query} />
       {/if}
       {#if !hasFile}
-        <CheckField label={SAME_WEIGHTS} hint="Also reuses the answers that it gave before it restarted." bind:checked={form.sameWeights} />
+        <CheckField label={SAME_WEIGHTS} hint="Also reuses the answers that it gave before it restarted." bind:checked={sameWeights} />
         <TextField label="Revision" hint="A new text asks about all rows again, as after a provider has changed the model." bind:value={form.revision} />
       {/if}
     </Fold>
@@ -172,7 +175,7 @@
       <Notice tone={failed === 0 ? 'good' : 'bad'} role="status">
         <p><b>{count(rows - failed)} of {counted(rows, 'row')} answered</b>{reused === 0 ? '' : ` (${counted(reused, 'answer')} reused)`}</p>
         {#if rows === form.limit}<p>These are the first rows only. For all rows, clear that field under “More options”.</p>{/if}
-        {#each notes as note, at (at)}<p>{note}</p>{/each}
+        {#each notes as note, at (at)}<p>{inFormWords(note)}</p>{/each}
         <p><Button onclick={() => saveFile(name, content)}>Download {name}</Button></p>
       </Notice>
     {/if}

@@ -5,6 +5,7 @@ import { createHttpClient } from '#agent/inference/http-engine/http-client.ts';
 import { describeCards } from '#agent/inference/upstream/upstream-models.ts';
 import { UpstreamOffers } from '#agent/models/upstream-offers.ts';
 import type { Host } from '#runtime/actor/host.ts';
+import { realHost } from '#runtime/host.ts';
 import { logRecord } from '#tests/support/log-record.ts';
 import { json, type Reply, scriptedHttp } from '#tests/support/scripted-http.ts';
 
@@ -153,4 +154,33 @@ it('starts a new registration whenever the server may have loaded other weights'
     changes.push(offers.reports?.[0]?.registration !== before);
   }
   expect(changes).toEqual([false, false, false, true, false, true, false, true, false]);
+});
+
+it('polls at once after a failed request, and counts that restart once', async () => {
+  const listing = json({ data: [{ id: 'a', owned_by: 'llamacpp' }] });
+  const hangUp: Reply = (response) => void response.destroy();
+  const replies = { '/v1/models': listing, '/props': json({ media_marker: 'one' }), '/v1/embeddings': hangUp };
+  const { url } = await scriptedHttp(replies);
+  const timers = new Map<() => void, number>();
+  const after = (ms: number, run: () => void) => (timers.set(run, ms), { cancel: () => timers.delete(run) });
+  const offers = new UpstreamOffers();
+  await followUpstream(`${url}/v1`, { log: logRecord() }, { ...realHost(), scheduler: { ...realHost().scheduler, after } }, offers);
+  const registrations = new Set([offers.reports?.[0]?.registration]);
+  async function poll(delay: number): Promise<void> {
+    const [run] = await vi.waitUntil(() => [...timers].find(([, ms]) => ms === delay), 30_000);
+    timers.clear();
+    run();
+    await vi.waitUntil(() => timers.size > 0, 30_000);
+    registrations.add(offers.reports?.[0]?.registration);
+  }
+  const seen: string[] = [];
+  const engine = offers.all[0].engine({ onMessage: ({ type }) => seen.push(type), onFault() {}, onLine() {}, onExit() {} });
+  engine.send({ type: 'load', options: { contextSize: 64 } } as never);
+  await vi.waitUntil(() => seen.includes('loaded'), 30_000);
+  replies['/v1/models'] = hangUp;
+  engine.send({ type: 'compute', id: 'one', task: { kind: 'embedding', inputs: ['a'] } });
+  await poll(0);
+  Object.assign(replies, { '/v1/models': listing, '/props': json({ media_marker: 'two' }) });
+  await poll(5_000);
+  expect(registrations.size).toBe(2);
 });

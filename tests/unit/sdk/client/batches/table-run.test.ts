@@ -488,3 +488,26 @@ it('names --same-weights when it repeats the work of a stopped server, and then 
   await again.start();
   expect(again.restartNote).toMatch(/2 earlier answers again.*--same-weights/);
 });
+
+it('takes with --same-weights only the latest answer of each row', async () => {
+  const grid = fakeGrid(() => said('old'));
+  const files = { 't.csv': 'text\nx\ny\n' };
+  grid.served.registrations = ['a'];
+  const { stored } = await grid.run(files);
+  grid.served.registrations = ['b'];
+  grid.reply = (body) => (promptOf(body) === 'x' ? said('new') : { error: { message: 'busy' } });
+  await (await grid.plan(files, {})).start(stored);
+  expect((await grid.run(files, { sameWeights: true }, 'csv', stored)).text).toBe('text,answer,error\nx,new,\ny,,busy\n');
+  grid.served.registrations = [];
+  grid.reply = () => said('later');
+  expect((await grid.run(files, { sameWeights: true }, 'csv', stored)).text).toBe('text,answer,error\nx,new,\ny,later,\n');
+});
+
+it('keeps the revision of the latest run', async () => {
+  const grid = fakeGrid(() => said('old'));
+  const files = { 't.csv': 'text\nx\n' };
+  await grid.run(files);
+  grid.reply = () => said('new');
+  await grid.run(files, { revision: '2' });
+  expect([(await grid.run(files)).text, grid.sent.length]).toEqual(['text,answer,error\nx,new,\n', 2]);
+});
