@@ -13,6 +13,8 @@ import { Label } from '#contract/primitives.ts';
 import type { Cancellable, Host } from '#runtime/actor/host.ts';
 import { GridError, messageOf } from '#runtime/errors.ts';
 import { sha256Hex } from '#runtime/identity/digest.ts';
+import { isLoopback } from '#runtime/listen-url.ts';
+import { listeningSockets } from '#runtime/os/listening-sockets.ts';
 
 import type { AgentOptions } from './agent-options.ts';
 
@@ -42,7 +44,8 @@ export async function followUpstream(
   const firstWeights = new Map<string, string>();
   /** The JSON of each card of the last list, by id. Null for a model that a router has not loaded. */
   let lastCards = new Map<string, string | null>();
-  let marker: string | undefined;
+  /** The signs of the server's process that it has shown so far. */
+  let markers: (string | undefined)[] = [];
   let queries = 0;
   let timer: Cancellable | undefined;
   let isCancelled = false;
@@ -85,11 +88,13 @@ export async function followUpstream(
     return JSON.stringify(models[0]?.kind === 'ollama' ? cards : cards.map(({ created: _created, ...card }) => card));
   }
 
-  /** llama-server can restart between two polls. */
+  /** A server can restart between two polls. */
   async function checkProcess(cards: Awaited<ReturnType<typeof modelCards>>): Promise<void> {
-    const now = (await processMarker(createHttpClient(rootOf(url), key), cards)) ?? marker;
-    if (marker !== undefined && now !== marker) registerAgain(() => true);
-    marker = now;
+    const sockets = isLoopback(url) ? listeningSockets(Number(new URL(url).port || 80)) : [];
+    const shown = [await processMarker(createHttpClient(rootOf(url), key), cards), sockets.sort().join() || undefined];
+    const now = shown.map((marker, at) => marker ?? markers[at]);
+    if (markers.some((marker, at) => marker !== undefined && marker !== now[at])) registerAgain(() => true);
+    markers = now;
   }
 
   async function read(): Promise<void> {
@@ -137,7 +142,7 @@ export async function followUpstream(
     if (isUnreached || (error instanceof ServedError && (error.status ?? 0) >= 500)) {
       registerAgain(() => true);
       // The next answer must not count as a second restart.
-      marker = undefined;
+      markers = [];
       lastCards.clear();
     }
     unreached = isUnreached ? unreached + 1 : 0;

@@ -1,7 +1,6 @@
-import { readFileSync } from 'node:fs';
 import path from 'node:path';
 
-import { ifPossible } from '#runtime/errors.ts';
+import { listeningSockets } from '#runtime/os/listening-sockets.ts';
 
 import { searchedFolders } from '../installed/locate-program.ts';
 import type { LocalDisk } from './local-disk.ts';
@@ -10,7 +9,6 @@ import type { LocalDisk } from './local-disk.ts';
 
 const LIBRARY_FOLDERS = ['/usr/lib', '/usr/lib64', '/usr/local/lib', '/usr/local/lib64'];
 const LOOPBACK = /^(127\.[\d.]+|0\.0\.0\.0|\[?::1?\]?|\[?::ffff:127\.[\d.]+\]?):(\d+)$/;
-const LISTENING = '0A';
 
 export const isProgramPath = (location: string): boolean => /^\/(.+\/)?s?bin\/[^/]+$/.test(location);
 
@@ -44,10 +42,5 @@ export function mayAnswer(address: string, disk: LocalDisk): boolean {
     return typeof entry === 'object' && entry.stats.isSocket();
   }
   const port = LOOPBACK.exec(address)?.[2];
-  if (port === undefined || process.platform !== 'linux') return true;
-  const rows = ['tcp', 'tcp6'].flatMap((table) => ifPossible(() => readFileSync(`/proc/net/${table}`, 'utf8').split('\n')) ?? []);
-  return rows.some((row) => {
-    const [, local = '', , state] = row.trim().split(/\s+/);
-    return state === LISTENING && Number.parseInt(local.split(':')[1] ?? '', 16) === Number(port);
-  });
+  return port === undefined || process.platform !== 'linux' || listeningSockets(Number(port)).length > 0;
 }

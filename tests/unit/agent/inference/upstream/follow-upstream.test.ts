@@ -1,4 +1,8 @@
-import { expect, it, vi } from 'vitest';
+import { once } from 'node:events';
+import { createServer } from 'node:http';
+import type { AddressInfo } from 'node:net';
+
+import { expect, it, onTestFinished, vi } from 'vitest';
 
 import { followUpstream } from '#agent/follow-upstream.ts';
 import { createHttpClient } from '#agent/inference/http-engine/http-client.ts';
@@ -183,4 +187,24 @@ it('polls at once after a failed request, and counts that restart once', async (
   Object.assign(replies, { '/v1/models': listing, '/props': json({ media_marker: 'two' }) });
   await poll(5_000);
   expect(registrations.size).toBe(2);
+});
+
+it.runIf(process.platform === 'linux')('notices that any server on loopback has restarted between two polls', async () => {
+  const server = createServer((_request, response) => response.setHeader('connection', 'close').end('{"data":[{"id":"a"}]}'));
+  onTestFinished(() => void server.close());
+  await once(server.listen(0, '127.0.0.1'), 'listening');
+  const { port } = server.address() as AddressInfo;
+  const timers: (() => void)[] = [];
+  const host = { scheduler: { after: (_ms: number, run: () => void) => timers.push(run) } } as unknown as Host;
+  const offers = new UpstreamOffers();
+  await followUpstream(`http://127.0.0.1:${port}/v1`, { log: logRecord() }, host, offers);
+  const changes = [];
+  for (const restarts of [false, true, false]) {
+    const before = offers.reports?.[0]?.registration;
+    if (restarts) await once(server.close().listen(port, '127.0.0.1'), 'listening');
+    timers.pop()?.();
+    await vi.waitUntil(() => timers.length > 0, 30_000);
+    changes.push(offers.reports?.[0]?.registration !== before);
+  }
+  expect(changes).toEqual([false, true, false]);
 });
