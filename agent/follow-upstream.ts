@@ -2,7 +2,8 @@ import { randomBytes } from 'node:crypto';
 import { setMaxListeners } from 'node:events';
 
 import { createHttpClient, type HttpClient, ServedError } from '#agent/inference/http-engine/http-client.ts';
-import { describeCards, type ListedModel, modelCards, processMarker } from '#agent/inference/upstream/upstream-models.ts';
+import { watchProcess } from '#agent/inference/upstream/server-process.ts';
+import { describeCards, type ListedModel, modelCards } from '#agent/inference/upstream/upstream-models.ts';
 import { rootOf } from '#agent/inference/upstream/upstream-traits.ts';
 import { upstream } from '#agent/inference/upstream/upstream.ts';
 import type { OfferedUpstream } from '#agent/models/offered-model.ts';
@@ -13,8 +14,6 @@ import { Label } from '#contract/primitives.ts';
 import type { Cancellable, Host } from '#runtime/actor/host.ts';
 import { GridError, messageOf } from '#runtime/errors.ts';
 import { sha256Hex } from '#runtime/identity/digest.ts';
-import { isLoopback } from '#runtime/listen-url.ts';
-import { listeningSockets } from '#runtime/os/listening-sockets.ts';
 
 import type { AgentOptions } from './agent-options.ts';
 
@@ -44,8 +43,7 @@ export async function followUpstream(
   const firstWeights = new Map<string, string>();
   /** The JSON of each card of the last list, by id. Null for a model that a router has not loaded. */
   let lastCards = new Map<string, string | null>();
-  /** The signs of the server's process that it has shown so far. */
-  let markers: (string | undefined)[] = [];
+  let hasRestarted = watchProcess(url, key);
   let queries = 0;
   let timer: Cancellable | undefined;
   let isCancelled = false;
@@ -88,19 +86,10 @@ export async function followUpstream(
     return JSON.stringify(models[0]?.kind === 'ollama' ? cards : cards.map(({ created: _created, ...card }) => card));
   }
 
-  /** A server can restart between two polls. */
-  async function checkProcess(cards: Awaited<ReturnType<typeof modelCards>>): Promise<void> {
-    const sockets = isLoopback(url) ? listeningSockets(Number(new URL(url).port || 80)) : [];
-    const shown = [await processMarker(createHttpClient(rootOf(url), key), cards), sockets.sort().join() || undefined];
-    const now = shown.map((marker, at) => marker ?? markers[at]);
-    if (markers.some((marker, at) => marker !== undefined && marker !== now[at])) registerAgain(() => true);
-    markers = now;
-  }
-
   async function read(): Promise<void> {
     const cards = await modelCards(createHttpClient(url, key));
     unreached = 0;
-    await checkProcess(cards);
+    if (await hasRestarted(cards)) registerAgain(() => true);
     if (versionOf(cards) === listed) return;
     const earlier = lastCards;
     lastCards = new Map(cards.map((card) => [card.id, card.status && !card.meta ? null : versionOf([card])]));
@@ -142,7 +131,7 @@ export async function followUpstream(
     if (isUnreached || (error instanceof ServedError && (error.status ?? 0) >= 500)) {
       registerAgain(() => true);
       // The next answer must not count as a second restart.
-      markers = [];
+      hasRestarted = watchProcess(url, key);
       lastCards.clear();
     }
     unreached = isUnreached ? unreached + 1 : 0;

@@ -139,7 +139,7 @@ export class TableRun {
       const collect = async (): Promise<void> => this.#collect(await api.batch(batch.id));
       await this.#retry(async () => inputs.set(batch, await this.#usableIds(batch))).catch(() => this.#retry(collect).catch(() => {}));
     }
-    const missing = new Set(this.#requests.keys().filter((id) => !this.#answers.has(id)));
+    const missing = new Set([...this.#requests.keys()].filter((id) => !this.#answers.has(id)));
     this.counts.reused = this.#answers.size;
     for (const [batch, ids] of inputs) this.#join(batch, ids, missing);
     const outdated = [...missing].filter((id) => this.#problems.get(id) === RESTARTED).length;

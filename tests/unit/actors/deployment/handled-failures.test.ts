@@ -120,7 +120,7 @@ it.each(['in Promise.any', 'before a slow refund'])('does not run a step again t
     const move = (name: string, ms: number) => entity.once(name, () => pause(ms));
     await move('debit', 0);
     const credit = entity.once('credit', () => (number === 1 ? fail() : (credits += 1)));
-    return (how === 'in Promise.any' ? Promise.any([credit]) : credit).catch(async (error: unknown) => {
+    return (how === 'in Promise.any' ? Promise.any([credit, entity.once('backup', fail)]) : credit).catch(async (error: unknown) => {
       await Promise.race([move('refund', 500), pause(how === 'in Promise.any' ? 1_000 : 100)]);
       fail(error);
     });
