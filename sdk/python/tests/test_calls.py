@@ -40,8 +40,8 @@ class Worker:
 
     def _upload(self, name: str, data: bytes | memoryview) -> dict[str, Any]:
         self.uploads.append(len(data))
-        (self.folder / ".cache").mkdir(exist_ok=True)  # Any other new file of the working directory would be an output.
-        (self.folder / ".cache" / name).write_bytes(data)
+        (self.folder / ".corpgrid-files").mkdir(exist_ok=True)  # Any other new file of the working directory would be an output.
+        (self.folder / ".corpgrid-files" / name).write_bytes(data)
         return {"name": name}
 
     def call(self, function: Callable[..., object], *args: object) -> Call:
@@ -69,7 +69,7 @@ class Worker:
             self._exchange(b"")
         data, files = shard_of(list(calls))
         header = json.dumps(
-            {"type": "shard", "files": {file["name"]: str(self.folder / ".cache" / file["name"]) for file in files}}
+            {"type": "shard", "files": {file["name"]: str(self.folder / ".corpgrid-files" / file["name"]) for file in files}}
         ).encode()
         _, records = read_records(self._exchange(struct.pack("<II", len(header), len(data)) + header + data), len(calls))
         endings = [ending_of(record, Options(), "desk") for record in records]

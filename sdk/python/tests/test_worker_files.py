@@ -1,9 +1,11 @@
 """Calls that use files, run by the real executor and worker program."""
 
+import atexit
 import glob
 import importlib
-import logging
+import logging.handlers
 import multiprocessing.pool
+import multiprocessing.util
 import os
 import pickle
 import queue
@@ -111,12 +113,30 @@ def test_a_call_sees_the_projects_name_and_no_file_of_the_worker_and_writes_the_
 def test_a_miss_that_cannot_be_repaired_raises_with_the_fix() -> None:
     write({".gitignore": "ignored.txt", "ignored.txt": "", ".hidden": "", "db.yaml": "password: correct-horse", "plain.txt": "plain"})
     subprocess.run(["git", "init", "-q"], check=True)
-    with corpgrid.Executor(1) as executor:
+    with corpgrid.Executor(2) as executor:
         for name in ("ignored.txt", ".hidden", "db.yaml"):
             with pytest.raises(corpgrid.NotReproducibleError, match=f"found no {name}"):
                 executor.submit(read_or_default, name).result()
         assert list(executor.map(read_or_default, ["plain.txt", "nowhere"])) == ["plain", "default"]
     assert 'files=["plain.txt"]' in run(read_or_default, "plain.txt", job={"network": {"allow": ["example.com"]}}).fix
+
+
+@pytest.mark.slow
+def test_a_miss_does_not_start_the_state_of_a_single_worker_again() -> None:
+    def count(name: str) -> tuple[int, str]:
+        vars(sys)["count"] = vars(sys).get("count", 0) + 1
+        return vars(sys)["count"], read_or_default(name)
+
+    def second(workers: int, **options: Any) -> Any:
+        with corpgrid.Executor(workers, **options) as executor:
+            executor.submit(count, "nowhere").result()
+            future = executor.submit(count, "a")
+            return future.exception() or future.result()
+
+    write({"a": "text"})
+    assert 'files=["a"]' in second(1).fix
+    assert second(1, files="a") == (2, "text")
+    assert second(2) == (1, "text")
 
 
 def test_no_call_keeps_a_value_that_was_computed_without_a_file() -> None:
@@ -174,8 +194,17 @@ def test_caches_stay_on_the_worker() -> None:
     assert square(2) == 4
     before = sorted(Path().rglob("*"))
     assert [run(square, 2), run(square, 3)] == [4, 9]
-    assert run(lambda: write({".cache/a": "", "target/CACHEDIR.TAG": "", "target/b": ""}) or len(tempfile.mkstemp())) == 2
+    assert run(lambda: write({".mypy_cache/a": "", "target/CACHEDIR.TAG": "", "target/b": ""}) or len(tempfile.mkstemp())) == 2
     assert sorted(Path().rglob("*")) == before
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("name", [".cache/a", ".results_cache/a", "out/.history", "out/a.pyc", "out/.gitignore"])
+def test_a_file_with_a_name_like_that_of_a_cache_is_not_dropped(name: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    assert "not trusted" in str(run(write, {name: "*"}))
+    monkeypatch.setattr("corpgrid._files.outputs.Outputs._is_trusted", lambda *_: True)
+    assert run(write, {name: "*"}) is None
+    assert Path(name).read_text() == "*"
 
 
 @pytest.mark.slow
@@ -326,7 +355,6 @@ def test_what_a_thread_pool_or_a_dropped_subprocess_writes_later_arrives() -> No
     assert run(lambda: bool(ThreadPoolExecutor().submit(lambda: time.sleep(0.05) or write({"task": "1"})))) is True
     assert run(lambda: bool(subprocess.Popen("sleep 0.05; echo 2 > process", shell=True))) is True
     assert [Path("task").read_text(), Path("process").read_text()] == ["1", "2\n"]
-    assert run(lambda: setattr(sys, "server", subprocess.Popen("cat", stdin=subprocess.PIPE))) is None
 
 
 @pytest.mark.slow
@@ -339,25 +367,74 @@ def test_what_a_background_or_a_kept_process_writes_later_arrives() -> None:
         executor.submit(os.system, "(sleep 0.05; echo 1 > orphan) &").result()
         executor.submit(keep, "sleep 0.05; echo 2 > kept").result()
         assert [Path("orphan").read_text(), Path("kept").read_text()] == ["1\n", "2\n"]
-        assert "would be incomplete" in str(executor.submit(keep, "gzip > a.gz", stdin=subprocess.PIPE).exception())
+
+
+def late(name: str) -> None:
+    time.sleep(0.05)
+    write({name: ""})
 
 
 @pytest.mark.slow
-def test_what_a_waiting_thread_or_a_pool_of_processes_writes_later_arrives() -> None:
-    def late(name: str) -> None:
-        time.sleep(0.05)
-        write({name: ""})
-
+def test_what_a_pool_a_callback_or_the_thread_of_a_failed_call_writes_later_arrives() -> None:
     def start() -> None:
-        vars(sys)["names"] = names = queue.Queue[str]()
-        threading.Thread(target=lambda: [*map(late, iter(names.get, None))], daemon=True).start()
-        vars(sys)["pools"] = ProcessPoolExecutor(1, multiprocessing.get_context("fork")), multiprocessing.pool.ThreadPool(1)
+        vars(sys)["pools"] = ProcessPoolExecutor(1, multiprocessing.get_context("spawn")), multiprocessing.pool.ThreadPool(1)
 
     with corpgrid.Executor(1, initializer=start) as executor:
         executor.submit(lambda: bool(vars(sys)["pools"][0].submit(os.system, "sleep 0.05; touch process"))).result()
         executor.submit(lambda: bool(vars(sys)["pools"][1].apply_async(late, ["pool"]))).result()
-        executor.submit(lambda: vars(sys)["names"].put("thread")).result()
-        assert sorted(os.listdir()) == ["pool", "process", "thread"]
+        executor.submit(lambda: ThreadPoolExecutor().submit(late, "task").add_done_callback(lambda _: late("callback"))).result()
+        executor.submit(lambda: threading.Thread(target=os.system, args=["sleep 0.05; touch daemon"], daemon=True).start()).result()
+        assert (
+            type(executor.submit(lambda: threading.Thread(target=late, args=["failed"]).start() or 1 / 0).exception()) is ZeroDivisionError
+        )
+        assert sorted(os.listdir()) == ["callback", "daemon", "failed", "pool", "process", "task"]
+
+
+LEFT: dict[str, Callable[[], object]] = {
+    "idle process": lambda: vars(sys).update(kept=subprocess.Popen("cat; touch late", shell=True, stdin=subprocess.PIPE)),
+    "daemon thread": lambda: threading.Thread(target=queue.Queue().get, daemon=True).start(),
+    "atexit": lambda: bool(atexit.register(write, {"late": ""})),
+    "finalizer": lambda: bool(multiprocessing.util.Finalize(None, write, [{"late": ""}], exitpriority=1)),
+}
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("name", LEFT)
+def test_work_that_may_write_after_the_last_call_raises_unless_it_is_allowed(name: str) -> None:
+    def shorten() -> None:
+        importlib.import_module("corpgrid._worker.background").WAIT_SECONDS = 0.01
+
+    assert "background=True" in run(LEFT[name], initializer=shorten).fix
+    assert "background=True" in run(abs, 1, initializer=lambda: shorten() or LEFT[name]()).fix
+    assert not isinstance(run(LEFT[name], background=True), Exception)
+
+
+@pytest.mark.slow
+def test_the_helpers_of_libraries_and_a_removed_exit_handler_are_no_work() -> None:
+    def work() -> object:
+        logging.handlers.QueueListener(queue.Queue()).start()
+        atexit.unregister(atexit.register(print))
+        vars(sys)["pool"] = pool = multiprocessing.get_context("forkserver").Pool(1)
+        return pool.map(abs, [-1]) + joblib.Parallel(2)(map(joblib.delayed(abs), [-2]))
+
+    assert run(work) == [1, 2]
+
+
+@pytest.mark.slow
+@pytest.mark.skipif(sys.platform != "linux", reason="only Linux shows the processes of a call")
+def test_the_file_of_an_allowed_server_arrives_with_each_call() -> None:
+    def start() -> None:
+        vars(sys)["server"] = subprocess.Popen(["tee", "log"], stdin=subprocess.PIPE, stdout=subprocess.PIPE, bufsize=0)
+
+    def ask(line: bytes) -> None:
+        vars(sys)["server"].stdin.write(line)
+        while not (os.path.exists("log") and Path("log").read_bytes().endswith(line)):
+            os.sched_yield()
+
+    with corpgrid.Executor(1, initializer=start, background=True) as executor:
+        for line in (b"1\n", b"2\n"):
+            executor.submit(ask, line).result()
+    assert Path("log").read_text() == "1\n2\n"
 
 
 @pytest.mark.slow

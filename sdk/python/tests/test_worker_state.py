@@ -619,44 +619,21 @@ def test_a_caught_refusal_still_raises_and_other_variables_and_flags_travel(tmp_
 
 
 @pytest.mark.slow
-def test_a_miss_does_not_start_the_state_of_workers_again(tmp_path: Path) -> None:
+def test_a_single_worker_is_replaced_for_a_miss_only_after_a_change_of_the_program(tmp_path: Path) -> None:
     (tmp_path / "a.txt").write_text("text")
     script = """
-        import numpy.random, own
-        OWN, SEEDED, FRESH, LIMIT = random.Random(1), numpy.random.default_rng(1), numpy.random.default_rng(), 1
-        SEEN, COUNTS, CACHE, MODEL, LAZY = [], {}, {}, None, None
-        random.seed(1)
-        class Box: count = 0
-        box = Box()
-        box.items = {"a": []}
-        def count(key): COUNTS[key] = COUNTS.get(key, 0) + 1
-        def cached(key):
-            global MODEL
-            if MODEL is None: MODEL = object()
-            if key not in CACHE: CACHE[key] = LIMIT
-            return CACHE[key], FRESH.random(), numpy.random.rand()
-        def lazy(_):
-            global LAZY
-            if LAZY is None: LAZY = random.Random(1)
-            return LAZY.random()
-        def attribute(_): Box.count += 1
-        steps = [lambda _: OWN.random(), lambda _: SEEDED.random(), lambda _: random.random(), lambda n: SEEN.append(n), count]
-        steps += [attribute, lambda n: box.items["a"].append(n), own.step, lazy]
-        def size(): return len(SEEN)
-        if __name__ == "__main__":
-            LIMIT = 2
-            with grid(2) as pool:
-                for step in [cached, *steps]: pool.submit(step, 1).result()
-                print(pool.submit(pathlib.Path("a.txt").read_text).result(), pool.submit(cached, 1).exception())
-                print(pool.submit(lambda: size()).exception().fix)
-            for step in steps:
-                with grid() as pool:
-                    pool.submit(step, 1).result(), pool.submit(os.path.exists, "a.txt").result()
-                    print(pool.submit(step, 1).exception().message.split(",")[0].removeprefix("The call uses "))
+        def read(): return RATE, os.path.exists("a.txt")
+        with grid() as pool:
+            RATE = 1
+            pool.submit(lambda: RATE).result()
+            RATE = 2
+            print(pool.submit(read).result())
+        with grid() as pool:
+            pool.submit(abs, 1).result()
+            sys.modules["later"] = type(sys)("later")
+            print(pool.submit(lambda: __import__("later")).exception().fix.split(".")[0])
     """
-    first, fix, *names = run(tmp_path, script, "TOTAL = 0\ndef step(n):\n    global TOTAL\n    TOTAL += n")
-    assert (first, fix) == ("text None", 'To send your files, add Executor(files=["a.txt"]).')
-    assert names == ["OWN", "SEEDED", "the generator of random", "SEEN", "COUNTS", "Box.count", "box.items", "own.TOTAL", "LAZY"]
+    assert run(tmp_path, script) == ["(2, True)", "Import the modules that calls need before the first call"]
 
 
 def test_the_random_objects_of_the_top_are_the_clients_or_raise(tmp_path: Path) -> None:
@@ -682,8 +659,30 @@ def test_the_random_objects_of_the_top_are_the_clients_or_raise(tmp_path: Path) 
     """
     fine, built, derived = run(tmp_path, script)
     assert fine == "(None, True, True, 'cuda', True)"
-    assert "computes pattern from STAMP" in built
-    assert "computes ROWS from db" in derived
+    assert "pattern may not match" in built
+    assert "db may not match" in derived
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    "top",
+    [
+        "KEPT = io.BytesIO(os.urandom(2**24))\ndef look(): return KEPT.getvalue()[:8]",
+        "KEPT = (each for each in [random.random()])\ndef look(): return KEPT.gi_running",
+        "KEPT = sys.held = statistics.NormalDist(random.random())\ndef look(): return KEPT.mean",
+    ],
+    ids=["large", "unpicklable", "held"],
+)
+def test_an_object_that_the_worker_keeps_never_meets_the_clients_random_data(tmp_path: Path, top: str) -> None:
+    script = """
+        STAMP = random.random()
+        if __name__ == "__main__":
+            with grid() as pool:
+                print(pool.submit(look).exception(), pool.submit(lambda: STAMP).result() == STAMP)
+                print(pool.submit(look).exception().fix)
+    """
+    lines = run(tmp_path, f"import io, statistics\n{top}{textwrap.dedent(script)}")
+    assert lines == ["None True", "Assign STAMP below the __main__ guard, or create KEPT in an initializer."]
 
 
 def test_what_the_top_computes_from_a_secret_is_not_uploaded(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:

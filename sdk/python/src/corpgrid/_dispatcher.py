@@ -27,10 +27,10 @@ from typing import Any
 from ._batches import Batcher, Call, Receiver, shard_of
 from ._called_job import CalledJob
 from ._connection import Connection
-from ._console import Console, printable
+from ._console import Console, notice, printable
 from ._decode import malformed
 from ._dependencies import add_results, futures_of, has_failed, when_decided
-from ._errors import ConflictError, GridError, ResultError
+from ._errors import ConflictError, GridError, NotReproducibleError, ResultError
 from ._failures import MAX_REPEATS, Failure, options_fix
 from ._files.inputs import Inputs
 from ._files.missed import REPEAT, MissedFiles, with_cause
@@ -39,7 +39,7 @@ from ._futures import STEP_SECONDS, Future
 from ._kept import KeptOutput
 from ._open_job import JobState, OpenJob
 from ._options import Options
-from ._outcomes import FAILED_STARTS, Record, ending_of, read_records, show_printed
+from ._outcomes import FAILED_STARTS, ONE_WORKER_FIX, Record, ending_of, needs_same_process, read_records, show_printed
 from ._pickling import Packed
 from ._preparation import Session
 from ._worker.kept import read_result
@@ -279,7 +279,9 @@ class Dispatcher:
         if job.state is JobState.REFUSING or job.starts.is_paused or (self._is_spent(job) and job.batches):
             return False
         # A second batch for each worker hides the round trip. Long calls stay here instead, where they can be cancelled.
-        depth = 1 if self._options.max_workers and not self._batcher.is_short(self._waiting[0]) else 2
+        # A single worker keeps the order of its calls, which a second batch would overtake if some of the first are sent again.
+        most = self._options.max_workers
+        depth = 1 if most == 1 or (most and not self._batcher.is_short(self._waiting[0])) else 2
         return len(job.batches) < min(job.max_batches, depth * session.workers)
 
     def _has_calls(self) -> bool:
@@ -377,7 +379,6 @@ class Dispatcher:
         job = kind(session.connection, lambda error: self._explain("waiting for the coordinator", error.message))
         add = functools.partial(session.inputs.add, was_returned=session.outputs.returned.has) if session.may_repeat else None
         job.missed = MissedFiles(job.get, session.inputs.origin, self._options, add)
-        job.missed.advanced.update(session.inherited)
         self._job = job
         job.submit(session.spec)
         if job is not self._job:
@@ -493,10 +494,8 @@ class Dispatcher:
                 has_read_log = True
             records = ending if isinstance(ending, list) else []
             endings = [self._ending(record, device, kept) for record in records]
-            lacks_module = any(lacks for *_, lacks in endings)
-            misses = job.missed.check(result, records, batch[0].sent_at, lacks_module) if records else []
-            if job.missed.needs_new_workers and job is self._job and self._session is not None:
-                self._session.lost = job.missed.lost
+            misses = job.missed.check(result, records, batch[0].sent_at) if records else []
+            if job.missed.needs_new_workers and job is self._job:
                 self._is_outdated = True
             # Each repetition for a file has more files, so they end.
             again = [
@@ -579,9 +578,18 @@ class Dispatcher:
         try:
             value, error = ending_of(record, self._options, device, kept)
             assert self._session is not None
-            if is_lacking := error is not None and self._session.needs_new_environment(record.outcome, error):
-                self._is_outdated = True
-            return value, error, is_lacking
+            if error is None or not self._session.needs_new_environment(record.outcome, error):
+                return value, error, False
+            self._is_outdated = True
+            if needs_same_process(record, self._options):
+                message = "A call needs a module that its worker lacks, and a new worker would lack the state of the earlier calls."
+                fix = f"Import the modules that calls need before the first call. {ONE_WORKER_FIX}"
+                return None, NotReproducibleError("NOT_SENT", message, fix=fix), False
+            if record.outcome == Outcome.NEEDS_PACKAGES:
+                notice(
+                    "a call needs a package that the program had not imported, so it runs again; import its packages first to avoid that"
+                )
+            return value, error, True
         except BaseException as unexpected:
             return None, malformed(f"reading it raised {type(unexpected).__name__}"), False
 

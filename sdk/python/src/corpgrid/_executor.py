@@ -69,6 +69,7 @@ class Executor(concurrent.futures.Executor):
         outputs: only these files, folders and patterns arrive before a call's result. By default all that it writes, except caches.
         env: further environment variables of the workers. They get those of this process, unless they look secret.
         run_main: False does not run the script above its `__main__` guard on the workers, and sends its functions by value.
+        background: True lets threads and processes, such as a server, outlive their call. Their files arrive only with later calls.
         retries: how often a call that raises an Exception is tried again, at once and in the same worker.
         durable: store each result, with a receipt, before it is delivered. False makes a single call about three times as fast.
         os: the systems that may run calls: "linux" (the default), "windows", "macos", several of them, or "any".
@@ -122,6 +123,7 @@ class Executor(concurrent.futures.Executor):
         watch: bool = True,
         max_tasks_per_child: int | None = None,
         run_main: bool = True,
+        background: bool = False,
     ) -> None:
         if initializer is not None and not callable(initializer):
             raise TypeError("initializer must be a callable")
@@ -143,6 +145,7 @@ class Executor(concurrent.futures.Executor):
             initializer=start and pickle_whole(start, INITIALIZER, current_top(run_main, for_calls=False)),
             start=start,
             run_main=run_main,
+            background=background,
             pickle_results=pickle_results,
             result_mib=mebibytes(result_limit, "result_limit", MAX_RESULT_MIB),
             time_limit=time_limit,

@@ -100,6 +100,7 @@ class Options:
     durable: bool = True
     copies: bool = True
     watch: bool = True
+    background: bool = False
     env: Mapping[str, str] = field(default_factory=dict)
     files: tuple[str, ...] = ()
     outputs: tuple[str, ...] | None = None
@@ -127,7 +128,7 @@ class Options:
                 raise TypeError(f"env takes names and values that are strings; check {name!r}")
             if name == "PYTHONPATH":
                 raise ValueError("env cannot set PYTHONPATH: the modules that the program imports are sent without it")
-        for name in ("pickle_results", "durable", "copies", "watch", "run_main"):
+        for name in ("pickle_results", "durable", "copies", "watch", "run_main", "background"):
             if not isinstance(getattr(self, name), bool):
                 raise TypeError(f"{name} must be True or False")
         if own := [name for name in self.job or {} if name in _OWN_FIELDS]:

@@ -13,7 +13,7 @@ from ._kept import KeptOutput
 from ._options import MAX_RESULT_MIB, Options
 from ._pickler import source_files
 from ._worker.kept import unpickle_result
-from ._worker.messages import RECORD, Outcome
+from ._worker.messages import HAS_HISTORY, HAS_PRINTED, RECORD, Outcome
 
 _FRAME_WITHOUT_LINE = re.compile(r'^  File "(.{1,1000})", line (\d{1,9}), in .{1,200}\n(?!    )', re.MULTILINE)
 
@@ -26,9 +26,12 @@ class Record(NamedTuple):
     """The payload of the `Outcome.FILES` that follows it, and likewise the next ones."""
     report: bytes = b""
     printed: bytes = b""
+    has_history: bool = False
+    """That of its shard."""
 
 
 _ADDITIONS: dict[int, str] = {Outcome.FILES: "files", Outcome.REPORT: "report", Outcome.PRINTED: "printed"}
+ONE_WORKER_FIX = "If calls do not depend on what earlier ones have left in their process, you can also raise max_workers above 1."
 FAILED_STARTS = (Outcome.INITIALIZER_RAISED, Outcome.TOP_RAISED)
 
 
@@ -42,10 +45,20 @@ def read_records(output: bytes, calls: int) -> tuple[bool, list[Record]]:
         if outcome in _ADDITIONS and records and not getattr(records[-1], _ADDITIONS[outcome]):
             records[-1] = records[-1]._replace(**{_ADDITIONS[outcome]: output[at - size : at]})  # type: ignore[arg-type]
         elif outcome != Outcome.REMARKS:
-            records.append(Record(outcome, seconds if 0 <= seconds < 1e7 else 1.0, output[at - size : at]))
+            records.append(
+                Record(outcome, seconds if 0 <= seconds < 1e7 else 1.0, output[at - size : at], has_history=bool(output[0] & HAS_HISTORY))
+            )
     if at != len(output) or not 0 < len(records) <= calls:
         raise malformed("its records do not match the calls")
-    return output[0] != 0, records
+    return bool(output[0] & HAS_PRINTED), records
+
+
+def needs_same_process(record: Record, options: Options) -> bool:
+    """Whether a repetition in a new process could give a result that no pool gives.
+
+    A pool of several workers promises no call a certain process, but a pool of one gives each call the state of the earlier ones.
+    """
+    return options.max_workers == 1 and record.has_history
 
 
 def ending_of(record: Record, options: Options, device: str, kept: KeptOutput | None = None) -> tuple[Any, BaseException | None]:

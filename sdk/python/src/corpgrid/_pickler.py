@@ -24,7 +24,7 @@ from ._worker.dask_tasks import store_chunk
 from ._worker.language import dump_code, load_code
 from ._worker.libraries import SHARED_OBJECTS
 from ._worker.messages import Key
-from ._worker.module_values import is_dispatcher, namespace_of
+from ._worker.module_values import is_dispatcher, is_generator, namespace_of
 from ._worker.objects import is_own_module
 from ._worker.paths import local_path, to_worker, translated
 from ._worker.script_state import definition, make_class, make_function
@@ -127,10 +127,6 @@ def _found_at_run_time(function: types.FunctionType, names: frozenset[str]) -> d
 
 def is_atom(value: object) -> bool:
     return type(value) in (type(None), bool, int, float, complex, str, bytes) or issubclass(type(value), types.ModuleType)
-
-
-def _is_generator(value: object) -> bool:
-    return type(value).__module__.partition(".")[0] == "random" or type(value).__module__.startswith("numpy.random")
 
 
 def _is_mapped(array: Any) -> bool:
@@ -291,7 +287,7 @@ class Pickler(cloudpickle.Pickler):  # type: ignore[misc]
             is_own = getattr(owner, getattr(method, "__name__", ""), None) == method
             # While a class is being loaded, it has no methods yet.
             return (getattr, (owner, method.__name__)) if is_own and not self._defined else NotImplemented
-        origin = None if isinstance(owner, type) or _is_generator(owner) else origin_of(method)
+        origin = None if isinstance(owner, type) or is_generator(owner) else origin_of(method)
         return NotImplemented if origin is None or is_own_module(origin[0]) else (imported, origin)
 
     def _reduce_singleton(self, value: object) -> Any:

@@ -129,7 +129,7 @@ def _with_script(
 
     def variable_of(each: Global) -> Variable:
         if each.is_from_top:
-            return Variable(each.key, b"", each.origin, each.key[0] == "__main__")
+            return Variable(each.key, b"", each.origin, each.key[0] == "__main__", top is not None and top.is_kept(each.key[1]))
         own = [hashes.get(id(piece)) or hashlib.sha256(piece).hexdigest() for piece in (*each.alone.stream, *each.alone.buffers)]
         module, name = each.key
         is_in_place = top is not None and module == "__main__" and top.ids.get(name) == id(vars(top.script.module)[name])

@@ -7,13 +7,12 @@ import stat
 import sys
 import threading
 import time
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Iterable
 from pathlib import Path
 from typing import Any
 
 from ._bundles import upload_bundles
 from ._connection import Connection
-from ._console import notice
 from ._environment import describe
 from ._errors import RUN_MAIN_FIX, NotReproducibleError, StartError
 from ._file_set import upload_file_set, upload_times
@@ -52,10 +51,6 @@ class Session:
         self._settings: Settings | None = None
         self.settings: Packed
         self.spec: dict[str, Any] = {}
-        self.lost = Setup().lost
-        """For the next job."""
-        self.inherited: Sequence[str] = ()
-        """What was `lost` before the job of `spec`."""
         self.may_repeat = self.defers = job.keys().isdisjoint(("network", "mounts", "secrets"))
         """Packages and files are sent when a call needs them, unless repeating it could have outside effects."""
         self.default_system: str | None = None
@@ -94,8 +89,7 @@ class Session:
             if versions:
                 listed = pickle.dumps([(name, modified, _private_mode(files[name])) for name, (_, modified, _) in versions.items()], 5)
                 bundles.insert(0, {"object": upload_file_set(self.connection, {TIMES_FILE: listed})})
-            shared = Setup(layout, settings, [*self._changes.variables.items()], top.source if top else None, self.lost)
-            self.inherited, self.lost = self.lost[0], Setup().lost
+            shared = Setup(layout, settings, [*self._changes.variables.items()], top.source if top else None, options.background)
             setup = {SETUP_FILE: pickle.dumps(shared, 5)}
             setup |= {} if options.initializer is None else {INITIALIZER_FILE: options.initializer}
             bundles.append({"object": upload_file_set(self.connection, setup)})
@@ -150,7 +144,6 @@ class Session:
     def needs_new_environment(self, outcome: int, error: BaseException) -> bool:
         """If a new environment would not bring a missing module either, the error gets the reason as a note."""
         if outcome == Outcome.NEEDS_PACKAGES:
-            notice("a call needs a package that the program had not imported, so it runs again; import its packages first to avoid that")
             self.defers = False
             return True
         error = error.__cause__ if isinstance(error, StartError) and error.__cause__ else error

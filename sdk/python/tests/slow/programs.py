@@ -275,8 +275,12 @@ FILES = {
         """,
         DATA,
     ),
+    "name of a secret file in a folder": Program(
+        "def find(): return Path('data/credentials.json').exists()\nprint(run(find, files='data'))",
+        {**DATA, "data/credentials.json": "{}"},
+    ),
     "secret file in a folder": Program(
-        "def find(): return Path('data/credentials.json').exists()\nrun(find, files='data')",
+        "def find(): return Path('data/credentials.json').read_text()\nrun(find, files='data')",
         {**DATA, "data/credentials.json": "{}"},
         r"found no data/credentials\.json",
     ),

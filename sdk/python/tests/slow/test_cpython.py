@@ -50,6 +50,12 @@ class TestExecutor(OnGrid, cpython.ExecutorTest, cpython.BaseTestCase):  # type:
             trust_devices()
             self.executor_kwargs = {"pickle_results": True}
 
+    @pytest.fixture(autouse=True)
+    def only_the_started_worker(self, request: pytest.FixtureRequest) -> None:
+        """The test's 5 s do not allow for the start of further sandboxes, which have a low priority."""
+        if request.node.name == "test_map_timeout":
+            self.worker_count = 1
+
 
 class TestShutdown(OnGrid, cpython.ExecutorShutdownTest, cpython.BaseTestCase):  # type: ignore[misc]
     test_interpreter_shutdown = test_submit_after_interpreter_shutdown = test_hang_gh83386 = None

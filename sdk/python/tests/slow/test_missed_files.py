@@ -24,7 +24,7 @@ def count(_):
     return sqlite3.connect("data/shop.db").execute("select count(*) from t").fetchone()[0]
 def shell(line):
     return subprocess.run(line, shell=True, capture_output=True, text=True).stdout.split()
-with corpgrid.Executor(1, cpus=0.2, memory="256M", pip="packaging", progress=False, **json.loads(sys.argv[1])) as grid:
+with corpgrid.Executor(2, cpus=0.2, memory="256M", pip="packaging", progress=False, **json.loads(sys.argv[1])) as grid:
     print(eval(sys.argv[2]))
 """
 COUNT = "grid.submit(count, 0).result()"

@@ -17,12 +17,11 @@ from .._console import notice
 from .._decode import decode, malformed
 from .._errors import RUN_MAIN_FIX, GridError, NotReproducibleError, OutputError, ResultError
 from .._options import Options
-from .._outcomes import Record
+from .._outcomes import ONE_WORKER_FIX, Record, needs_same_process
 from .._pickler import source_files
-from .._program.memos import is_memo
 from .._worker.files import digest_of
-from .._worker.messages import NEW_POOL, Outcome, Search, Setup
-from .._worker.patterns import found_by, has_wildcard, is_cache, literal_start
+from .._worker.messages import Outcome, Search
+from .._worker.patterns import found_by, has_wildcard, is_cache, is_home_cache, literal_start
 from .local_disk import LocalDisk
 from .record import Miss, MissFinder, Origin, named, notes_on
 
@@ -37,14 +36,13 @@ class _Report(NamedTuple):
     searches: Sequence[Search] = ()
     strays: Sequence[str] = ()
     discarded: Mapping[str, bytes] = {}
-    advanced: Sequence[str] = ()
 
 
 def _report_of(record: Record) -> _Report:
     with contextlib.suppress(TypeError, ValueError):
         report = _Report(*decode(record.report)) if record.report else _Report()
         report = report._replace(searches=[Search(*each) for each in report.searches])
-        texts = [*(each.pattern for each in report.searches), *report.strays, *report.discarded, *report.advanced]
+        texts = [*(each.pattern for each in report.searches), *report.strays, *report.discarded]
         has_counts = all(type(each.matches) in (int, type(None)) for each in report.searches)
         if all(type(text) is str for text in texts) and has_counts and type(report.discarded) is dict:
             return report
@@ -75,26 +73,14 @@ class MissedFiles:
         self.needs_new_workers = False
         self._has_failed = False
         self._started_at = time.time()
-        self.advanced: set[str] = set()
-        """The variables that delivered calls have changed on their workers (history.py)."""
-        self.avoidance: str | None = None
-        """How the program could have kept these workers, if they are replaced although nothing has changed."""
-
-    @property
-    def lost(self) -> tuple[Sequence[str], str]:
-        return (sorted(itertools.filterfalse(is_memo, self.advanced)), self.avoidance) if self.avoidance else Setup().lost
 
     def next_results(self) -> None:
         """The records that were read so far may lack the shards of these."""
         self._records = None
 
-    def check(
-        self, result: Mapping[str, Any], records: Sequence[Record], sent_at: float, lacks_module: bool = False
-    ) -> list[GridError | None]:
+    def check(self, result: Mapping[str, Any], records: Sequence[Record], sent_at: float) -> list[GridError | None]:
         """For each call of a shard: `REPEAT`, the error that replaces its result, or None."""
         device = result.get("device")
-        if lacks_module and not self.needs_new_workers:
-            self.needs_new_workers, self.avoidance = True, "Import the modules that calls need before the first call."
         if not any(record.report for record in records):
             return [self._spoiled.get(device)] * len(records)
         try:
@@ -109,17 +95,13 @@ class MissedFiles:
         shared = [miss for miss in self._recorded(result, sent_at) if miss.path not in reported]
         verdicts = []
         for record, report, misses in zip(records, reports, own, strict=True):
-            verdict = self._spoiled.get(device) or self._judge([*misses, *(shared if record.report else ())], report)
+            verdict = self._spoiled.get(device) or self._judge([*misses, *(shared if record.report else ())], report, record)
             if record.outcome == Outcome.TOP_RAISED and type(verdict) is NotReproducibleError and RUN_MAIN_FIX not in str(verdict.fix):
                 verdict = NotReproducibleError(verdict.code, verdict.message, path="files", fix=f"{verdict.fix} {RUN_MAIN_FIX}")
             if verdict is not None and type(verdict) is not OutputError and (record.outcome != Outcome.RAISED or report.discarded):
                 self._spoiled[device] = verdict
             self.needs_new_workers |= verdict is REPEAT or bool(self._spoiled)
             verdicts.append(verdict)
-        if any(NEW_POOL in report.advanced for report in reports):
-            self.advanced.clear()
-        if not lacks_module and not any(verdict is REPEAT for verdict in verdicts):
-            self.advanced.update(name for report in reports for name in report.advanced if name != NEW_POOL)
         return verdicts
 
     def delivered(self, error: BaseException | None) -> None:
@@ -142,7 +124,7 @@ class MissedFiles:
         for pattern, count, is_own, has_hidden in report.searches:
             with contextlib.suppress(OSError, ValueError, NotImplementedError):
                 home = Path(os.path.expanduser("~")) if pattern.startswith("~/.") else None
-                if home and is_cache(str(home), pattern[2:]):
+                if home and is_home_cache(str(home), pattern[2:]):
                     continue
                 pattern = glob.escape(str(home)) + pattern[1:] if home else pattern
                 is_absolute = os.path.isabs(pattern)
@@ -203,18 +185,19 @@ class MissedFiles:
             if not (is_searched or is_setting or is_explained) and self._is_missed(path, sent_at, miss.is_listed):
                 yield miss
 
-    def _judge(self, misses: list[Miss], report: _Report) -> GridError | None:
+    def _judge(self, misses: list[Miss], report: _Report, record: Record) -> GridError | None:
         cwd, origin, strays = self._options.cwd, self._origin, report.strays
         # Until the workers have files, an absolute path of the project stays as it is, and leads elsewhere.
         moved = [name for name in strays if os.path.isabs(name) and Path(name).is_relative_to(cwd) and not origin.translates]
-        if self._add is not None and (misses or moved):
+        # After a change of a file, calls are due the result of a new pool, so only older files count.
+        stays = needs_same_process(record, self._options) and all(_is_older(each.path, self._started_at) for each in misses)
+        if self._add is not None and (misses or moved) and not stays:
             added = self._add([*misses, *[Miss(cwd, "absolute", False)] * bool(moved)])
             if (moved and added) or any(each.path in added and not (each.path in origin.sent and origin.translates) for each in misses):
-                self._note_loss(misses)
                 return REPEAT
         # If a call has created a file that this machine has, its delivery decides.
         if misses := [miss for miss in misses if miss.how not in ("created", "unsure")]:
-            return self._error_for(misses)
+            return self._error_for(misses, f" {ONE_WORKER_FIX}" if stays and self._add else "")
         if strays:
             message = "A call has deleted a file or a folder, or written outside the working directory"
             message += f", which cannot arrive here: {named(strays)}."
@@ -222,19 +205,14 @@ class MissedFiles:
             return OutputError("OUTPUT_REFUSED", message, fix=fix)
         return None
 
-    def _note_loss(self, misses: list[Miss]) -> None:
-        """After a change of a file, calls are due the result of a new pool, so only older files count."""
-        if not self.needs_new_workers and (old := [each for each in misses if _is_older(each.path, self._started_at)]):
-            self.avoidance = self._error_for(old).fix
-
-    def _error_for(self, misses: list[Miss]) -> GridError:
+    def _error_for(self, misses: list[Miss], other_fix: str) -> GridError:
         names = {miss: Path(os.path.relpath(miss.path, self._options.cwd)).as_posix() for miss in misses}
         public = [re.sub(r"(?<![^/])\.git/.*", ".git", name) for miss, name in names.items() if not miss.is_private]
         # A pattern or a folder leaves out files that are hidden or look secret.
         advised = sorted(set(public) if len(public) <= _MAX_ADVISED else set(map(_pattern_for, public)))
         listed = json.dumps(advised, ensure_ascii=not "".join(advised).isprintable())
         path = ", and open them by these relative paths" if any(miss.how in ("absolute", "home") for miss in misses) else ""
-        fix = f"To send your files, add Executor(files={listed}){path}."
+        fix = f"To send your files, add Executor(files={listed}){path}.{other_fix}"
         if not public:
             fix = 'Such a file may hold secrets. If the call needs one, use Executor(job={"secrets": [...]}).'
         return NotReproducibleError("NOT_SENT", f"A call found no {named(names.values())} on its worker.", path="files", fix=fix)

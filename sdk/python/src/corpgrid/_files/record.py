@@ -12,7 +12,7 @@ from pathlib import Path
 from typing import Any, Literal, NamedTuple
 
 from .._file_patterns import shared_pattern
-from .._worker.patterns import is_cache
+from .._worker.patterns import TOOL_CACHE, is_cache
 from .local_disk import LocalDisk
 
 MIRROR = "corpgrid-files"
@@ -72,9 +72,7 @@ class MissFinder:
             subject = each["subject"]
             # Only a walk from above shows that the program needs the content of a cache.
             is_walked = kind == "listed" and subject.rpartition("/")[0] in listed
-            is_of_tool = (_GIT.search(subject) and not uses_git) or shared_pattern("toolCache").search(
-                f"{subject}/".removeprefix(f"{MIRROR}/")
-            )
+            is_of_tool = (_GIT.search(subject) and not uses_git) or TOOL_CACHE.search(subject.removeprefix(f"{MIRROR}/"))
             if kind not in ("missing", "created", "listed") or (kind, subject) in self._examined or (is_of_tool and not is_walked):
                 continue
             self._examined.add((kind, subject))

@@ -17,7 +17,7 @@ from typing import Any
 from .._worker.language import is_lazy
 from .._worker.libraries import read_libraries
 from .._worker.messages import TopSource
-from .._worker.module_values import ATOMS, is_user_file, namespace_of
+from .._worker.module_values import ATOMS, is_generator, is_user_file, namespace_of
 from .._worker.sources import sources_of
 from .fingerprint import Fingerprint
 from .imports import Imported, records
@@ -67,7 +67,7 @@ class Top:
     def is_data(self, name: str, value: object) -> bool:
         """Whether workers take the client's value of an unchanged global, because their run of the top may give another, as a clock does.
 
-        They keep their own devices and generators, what they import from the user's modules, and objects that are large or shared.
+        They keep their own devices and generators, what they import from the user's modules, and large objects of libraries.
         """
         known = self.script.baseline.get((name,))
         is_code = isinstance(value, type | types.ModuleType) or (callable(value) and hasattr(value, "__qualname__"))
@@ -76,13 +76,19 @@ class Top:
         is_imported = any(vars(record.module).get(name, self) is value for record in self._modules)
         return self.sendable.get(name, True) and not (is_imported or _is_device(value))
 
+    def is_kept(self, name: str) -> bool:
+        """Whether it holds an object of a library, and is either not sent, or is also referred to from elsewhere."""
+        known, value = self.script.baseline.get((name,)), vars(self.script.module).get(name)
+        is_object = known is not None and not known.is_data and not _is_device(value) and not is_generator(value)
+        return is_object and not (self.sendable.get(name) and name in self._unshared)
+
     def _is_copyable(self, name: str) -> bool:
-        """Whether it is a small object for the CPU that nothing but the script refers to, so that a copy can take its place."""
+        """Whether it is a small object for the CPU."""
         if name not in self.sendable:
             namespace = vars(self.script.module)
             sources = sources_of(name, self.source.text, lambda each: not issubclass(type(namespace.get(each)), types.ModuleType))
             has_device = any(_is_device(each[1:] if each[0] == "'" else namespace.get(each)) for each in sources)
-            if has_device or name not in self._unshared or str(type(namespace[name]).__module__).startswith(("random", "numpy.random")):
+            if has_device or is_generator(namespace[name]):
                 return False
             return (self._deep.get(name) or Fingerprint(namespace[name], is_deep=True)).size < _MAX_COPY
         return self.sendable[name]

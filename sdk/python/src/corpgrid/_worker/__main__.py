@@ -11,8 +11,7 @@ import struct
 import sys
 from pathlib import Path
 
-from . import history, script, script_state
-from .background import watch_executors
+from . import background, script, script_state
 from .calls import Runner, Shard
 from .files import WorkFolder
 from .messages import CALLS_VARIABLE, INITIALIZER_FILE, RESTART_ITEM, SETUP_FILE, TIMES_FILE, Setup
@@ -53,7 +52,7 @@ def main(result_limit: str, results: str) -> None:
     processes, top = Processes(), os.getcwd()
     folder = WorkFolder(setup.layout)
     script.install(setup.top, folder.script)
-    watch_executors()
+    background.watch(setup.allows_background)
     unfinished = processes.fork(output)
     # The sandbox recognizes the listing of an import only if this process has made the folder's finder.
     for name in (top, os.getcwd()):
@@ -62,14 +61,12 @@ def main(result_limit: str, results: str) -> None:
     faulthandler.enable()
     runner = Runner(int(result_limit), results == "pickle", folder, output, setup, initializer, int(os.environ.get(CALLS_VARIABLE, 0)))
     if unfinished is not None:
-        runner.lost = (), ""  # The program has changed something, so the call is due the result of a new pool.
-        history.note_restart()
         folder.discard_writes()
         serve(unfinished)
         del unfinished
     else:
         # Here it does not count towards the time limit of a call. On Windows, a restart must not end in the same state.
-        if (initializer or setup.top) and sys.platform != "win32":
+        if sys.platform != "win32":
             runner.start(setup.settings)
             script_state.is_new = False
         send(b'{"type":"ready"}')

@@ -1,130 +1,156 @@
-"""Waits for the work that a call has left running, because only a result can carry what that writes."""
+"""Ends a call only when all work that a pool would finish has ended.
 
+No result can carry what a worker writes after its last call, and the agent kills an idle worker without notice. Nothing shows whether an
+idle thread or process will write later, so none may stay, except the idle workers of pools, and the daemon threads of libraries.
+"""
+
+import atexit
 import concurrent.futures
 import contextlib
 import functools
-import multiprocessing
-import os
+import multiprocessing.util
 import subprocess
 import sys
 import threading
 import time
-from collections.abc import Collection, Iterator
+import weakref
+from collections.abc import Callable, Collection, Iterator
 from typing import Any
 
-from .._errors import NotReproducibleError, OutputError
-from .processes import Process, is_fed, is_server, is_working, left_processes, open_files
-from .withheld import is_own_caller, is_own_name
+from .._errors import NotReproducibleError
+from .processes import has_children, left_processes, open_files
+from .withheld import is_own_caller
 
-_SECONDS = 10
-_POOL_THREAD = "(_handle_results)"
-"""Its last argument has the unfinished tasks."""
-_tasks: set[concurrent.futures.Future[Any]] = set()
-"""The unfinished ones that the program has given to its executors."""
+WAIT_SECONDS = 10.0
 STARTS = ("os.system", "subprocess.Popen", "os.fork", "os.forkpty", "os.posix_spawn")
 has_started = False
 """An audit event of `STARTS` has occurred since the last call's end."""
-_servers: dict[int, Process] = {}
-"""The processes that earlier calls, the initializer or the top have left."""
+_POOLS = ("concurrent", "multiprocessing", "joblib", "loky")
+_TRACKERS = [f"{package}.resource_tracker" for package in ("multiprocessing", "joblib.externals.loky.backend", "loky.backend")]
+_FIX = "If no file of it is needed after the last call, use Executor(background=True)."
+_helpers: weakref.WeakSet[object] = weakref.WeakSet()
+"""The threads and processes that may stay."""
+_subprocesses: weakref.WeakSet[Any] = weakref.WeakSet()
+_tasks: set[concurrent.futures.Future[Any]] = set()
+"""Of executors, until their callbacks have run."""
+_exit_handlers: list[object] = []
+_notes_exit_handlers = False
+_is_allowed = False
+_overdue: str | None = None
+"""What the previous call has waited for in vain."""
 
 
-def watch_executors() -> None:
-    initialize: Any = concurrent.futures.Future.__init__
+def _after(owner: Any, name: str, note: Callable[..., object]) -> None:
+    original = getattr(owner, name)
 
-    @functools.wraps(initialize)
-    def watched(future: concurrent.futures.Future[Any]) -> None:
-        initialize(future)
-        if sys._getframe(1).f_code.co_name == "submit" and is_own_caller("concurrent"):
-            _tasks.add(future)
+    @functools.wraps(original)
+    def watched(first: Any, /, *args: Any, **kwargs: Any) -> Any:
+        result = original(first, *args, **kwargs)
+        note(first)
+        return result
+
+    setattr(owner, name, watched)
+
+
+def _calling_package() -> str:
+    """Of a watched function."""
+    return str(sys._getframe(3).f_globals.get("__name__")).partition(".")[0]
+
+
+def _note_start(started: Any) -> None:
+    if _calling_package() in _POOLS or (started.daemon and not is_own_caller("corpgrid")):
+        _helpers.add(started)
+
+
+def _note_future(future: concurrent.futures.Future[Any]) -> None:
+    if sys._getframe(2).f_code.co_name == "submit" and _calling_package() in _POOLS:
+        _tasks.add(future)
+        if type(future) is not concurrent.futures.Future:  # That of loky runs its callbacks in its own way.
             future.add_done_callback(_tasks.discard)
 
-    concurrent.futures.Future.__init__ = watched  # type: ignore[method-assign, assignment]
+
+def _note_exit_handler(handler: object) -> None:
+    if _notes_exit_handlers and is_own_caller("corpgrid"):
+        _exit_handlers.append(handler)
 
 
-def _is_own(thread: threading.Thread) -> bool:
-    code = getattr(thread, "_target", None) or getattr(thread, "function", type(thread))
-    return is_own_name(getattr(code, "__module__", None) or "builtins")
+def _forget_exit_handler(handler: object) -> None:
+    _exit_handlers[:] = [each for each in _exit_handlers if each != handler]
 
 
-def _is_idle(thread: threading.Thread) -> bool:
-    """Whether it waits for a queue, an event or a condition, or serves a pool of multiprocessing that has no tasks."""
-    if thread.name.endswith(_POOL_THREAD):
-        return not vars(thread).get("_args", [None])[-1]
-    frame = sys._current_frames().get(thread.ident or 0)
-    is_waiting = frame is not None and frame.f_code is threading.Condition.wait.__code__
-    return frame is None or (is_waiting and frame.f_locals.get("waiter") in frame.f_locals["self"]._waiters)
-
-
-def _await_threads(threads: Collection[threading.Thread]) -> None:
-    end, pause = time.monotonic() + _SECONDS, 0.0005
-    while busy := next((each for each in threads if each.is_alive() and not _is_idle(each)), None):
-        if time.monotonic() > end:
-            raise _outlives(f"The thread {busy.name}", "Wait for its work in the call.")
-        time.sleep(pause := min(2 * pause, 0.05))
-
-
-def _dropped_processes() -> list[Any]:
-    """The running ones whose `Popen` nothing refers to any longer. Unlike `left_processes`, every system shows these."""
-    return [*(vars(subprocess)["_active"] or ())] if sys.platform != "linux" else []
-
-
-def _await_processes() -> None:
-    """Until each new one has ended, or waits for requests. A shell that only waits for a server counts as one."""
-    end, pause = time.monotonic() + _SECONDS, 0.001
-    daemons = {each.pid for each in multiprocessing.active_children() if each.daemon}
-    while True:
-        now = left_processes()
-        new = [pid for pid in now if pid not in _servers and pid not in daemons]
-        waiting = {each.parent for each in now.values()}
-        busy = [pid for pid in new if is_working(pid, now[pid]) or not (pid in waiting or is_server(pid, now))]
-        if not busy or time.monotonic() > end:
-            break
-        time.sleep(pause := min(2 * pause, 0.05))
-    _servers.clear()
-    _servers.update(now)
-    if busy:
-        raise _outlives(f"The process {now[busy[0]].command!r:.200}", "Wait for it in the call, or start a server in the initializer.")
-
-
-def written_by_servers(files: Collection[str]) -> set[str]:
-    """Those that must stay, because a process still has them open. Raises if it may complete one only at the end of its input."""
-    found: set[str] = set()
-    for pid, process in _servers.items() if files else ():
-        written = {number: target for number, target, mode in open_files(pid) if mode != os.O_RDONLY and target in files}
-        if {*written.values()} - {written.get(2)} and is_fed(pid):
-            message = f"The process {process.command!r:.200} keeps a file open until its input ends, so that file would be incomplete."
-            raise OutputError("OUTPUT_REFUSED", message, fix="Close its input and wait for it in each call.")
-        found.update(written.values())
-    return found
-
-
-def _outlives(work: str, fix: str) -> NotReproducibleError:
-    return NotReproducibleError("NOT_SENT", f"{work} still runs {_SECONDS} s after its call, so its work would be lost.", fix=fix)
+def watch(is_allowed: bool) -> None:
+    global _is_allowed
+    _is_allowed = is_allowed
+    _after(threading.Thread, "start", _note_start)
+    _after(multiprocessing.process.BaseProcess, "start", _note_start)
+    _after(subprocess.Popen, "__init__", _subprocesses.add)
+    _after(concurrent.futures.Future, "__init__", _note_future)
+    _after(concurrent.futures.Future, "_invoke_callbacks", _tasks.discard)
+    _after(multiprocessing.util.Finalize, "__init__", _note_exit_handler)
+    _after(atexit, "register", _note_exit_handler)
+    _after(atexit, "unregister", _forget_exit_handler)
 
 
 @contextlib.contextmanager
-def awaiting_background() -> Iterator[None]:
-    threads, tasks, processes = threading.enumerate(), _tasks.copy(), _dropped_processes()
-    if has_started:
-        _servers.update(left_processes())
-    # A thread that waits before the call may get work from it. One that never waits, as for a heartbeat, is left alone.
-    idle = [each for each in threads[1:] if _is_own(each) and _is_idle(each)]
-    yield
-    if (now := threading.enumerate())[1:]:
-        _await_threads([*idle, *(each for each in now if each.name.endswith(_POOL_THREAD))])
-    for thread in set(now).difference(threads):
-        if not thread.daemon and _is_own(thread):
-            thread.join(_SECONDS)
-            if thread.is_alive():
-                raise _outlives(f"The thread {thread.name}", "Join it in the call, or start it with daemon=True.")
-    if _tasks and concurrent.futures.wait(_tasks - tasks, _SECONDS).not_done:
-        raise _outlives("A task of an executor", "Wait for its result in the call.")
-    for process in set(_dropped_processes()).difference(processes):
-        try:
-            process.wait(_SECONDS)
-        except subprocess.TimeoutExpired:
-            raise _outlives(
-                f"The process {process.args!r:.200}", "Wait for it in the call, or keep a server's Popen in a global."
-            ) from None
-    if has_started or any(each.pid not in _servers for each in multiprocessing.active_children()):
-        _await_processes()
+def noting_exit_handlers() -> Iterator[None]:
+    """Those of the top and of imports do not count, because a forked worker leaves them to the client."""
+    global _notes_exit_handlers
+    _notes_exit_handlers = True
+    try:
+        yield
+    finally:
+        _notes_exit_handlers = False
+
+
+def _helper_processes() -> set[int | None]:
+    trackers = [vars(sys.modules[name])["_resource_tracker"]._pid for name in _TRACKERS if name in sys.modules]
+    server = getattr(sys.modules.get("multiprocessing.forkserver"), "_forkserver", None)
+    return {*trackers, server and server._forkserver_pid, *(each.pid for each in multiprocessing.active_children() if each in _helpers)}
+
+
+def _running() -> Iterator[str]:
+    if _tasks:
+        yield "A task of an executor"
+    for thread in threading.enumerate():
+        # The last argument of this thread of a `multiprocessing.Pool` has the unfinished tasks.
+        if thread.name.endswith("(_handle_results)") and vars(thread).get("_args", [None])[-1]:
+            yield "A task of a pool"
+        # Compiled code has started a dummy thread, and Python never learns of its end.
+        if thread is not threading.main_thread() and thread not in _helpers and type(thread) is not threading._DummyThread:
+            yield f"The thread {thread.name}"
+    yield from (f"The process {each.name}" for each in multiprocessing.active_children() if each not in _helpers)
+    if sys.platform != "linux":
+        # The module keeps those that nothing else refers to.
+        started = [*_subprocesses, *(vars(subprocess)["_active"] or ())]
+        yield from (f"The process {each.args!r:.200}" for each in started if each.poll() is None)
+    elif has_started or _overdue or has_children():
+        helpers = _helper_processes()
+        yield from (f"The process {command!r:.200}" for pid, command in left_processes().items() if pid not in helpers)
+
+
+def _runs_at_exit(handler: Any) -> bool:
+    """A finalizer loses its key when it has run, and needs a priority."""
+    return type(handler) is not multiprocessing.util.Finalize or (vars(handler)["_key"] or [None])[0] is not None
+
+
+def finish() -> None:
+    """After a call. It also waits for what the top, an import or the initializer has started, because calls may give that work."""
+    global _overdue
+    if _is_allowed:
+        return
+    end, pause = time.monotonic() + WAIT_SECONDS, 0.0005
+    while work := next(_running(), None):
+        if work == _overdue or time.monotonic() > end:
+            _overdue = work
+            message = f"{work} still runs {WAIT_SECONDS:g} s after a call, so what it writes later would be lost."
+            raise NotReproducibleError("NOT_SENT", message, path="background", fix=f"Let it end in the call. {_FIX}")
+        time.sleep(pause := min(2 * pause, 0.05))
+    _overdue = None
+    if any(map(_runs_at_exit, _exit_handlers)):
+        message = "The program has registered a function for the exit of its worker, but a worker runs none."
+        raise NotReproducibleError("NOT_SENT", message, path="background", fix=f"Do its work in the call. {_FIX}")
+
+
+def held_open(files: Collection[str]) -> set[str]:
+    """Those that another process has open."""
+    return {each for pid in (left_processes() if files and _is_allowed else ()) for each in open_files(pid) if each in files}

@@ -1,6 +1,7 @@
 """Runs the calls of a shard, and records how each one ended."""
 
 import contextlib
+import linecache
 import os
 import sys
 import time
@@ -12,11 +13,11 @@ from pathlib import Path
 from typing import Any
 
 from .._errors import GridError
-from . import background, history, kept, script, script_state
+from . import background, kept, script, script_state
 from .encode import OversizeError, encode, named_classes
 from .files import WorkFolder
 from .hints import add_hint
-from .messages import BATCH_BYTES, RECORD, STUB_MARK, Control, Inputs, Outcome, Pickled, Settings, Setup, State
+from .messages import BATCH_BYTES, HAS_HISTORY, HAS_PRINTED, RECORD, STUB_MARK, Control, Inputs, Outcome, Pickled, Settings, Setup, State
 from .output import Output
 from .paths import check_result, has_worker_path, result_to_worker, to_client, to_worker
 from .restart import become_child
@@ -47,6 +48,7 @@ class Shard:
     finished: int = 0
     has_printed: bool = False
     has_report: bool = False
+    has_history: bool = False
     records: bytearray = field(default_factory=bytearray)
     kept_files: dict[str, list[bytes | bytearray]] = field(default_factory=dict)
     kept_bytes: int = 0
@@ -57,8 +59,8 @@ class Shard:
         self.records += payload
 
     def output(self) -> list[bytes | bytearray]:
-        printed = bytes([self.has_printed])
-        return kept.file_set(printed + self.records, self.kept_files) if self.kept_files else [printed, self.records]
+        flags = bytes([self.has_printed * HAS_PRINTED | self.has_history * HAS_HISTORY])
+        return kept.file_set(flags + self.records, self.kept_files) if self.kept_files else [flags, self.records]
 
 
 class Runner:
@@ -77,7 +79,6 @@ class Runner:
         self._pickle_results = pickle_results
         self._max_calls = max_calls
         self._calls = 0
-        self.lost = setup.lost
         self._scan_seconds = 0.0
         self._failed_start: Ending | None = None
         self._last: tuple[Pickled, Any] | None = None
@@ -86,7 +87,6 @@ class Runner:
         """A failure is reported as the outcome of every call, because only an outcome can carry the exception."""
         self._state = settings.state
         set_environment(self._setup.variables, settings.state)
-        unseeded = history.shared_generators()
         if self._setup.top:
             try:
                 with self._output.discarded():
@@ -107,12 +107,12 @@ class Runner:
                 with self._settings.loading():
                     initializer, arguments = load_bytes(self._initializer)
                 self._folder.discard_imports_writes()
-                awaited(initializer(*arguments))
+                with background.noting_exit_handlers():
+                    awaited(initializer(*arguments))
                 raise_if_caught()
                 self._folder.keep_files()
             except BaseException as error:
                 self._failed_start = Outcome.INITIALIZER_RAISED, self._describe(error)
-        history.start(unseeded)
 
     def run(self, shard: Shard, mark: Callable[[int], object]) -> bool:
         """Returns False if a new process must run the rest."""
@@ -129,6 +129,7 @@ class Runner:
                 # Where a process cannot be forked, a restart would lose the finished calls.
                 return item > 0 and not shard.is_whole and sys.platform == "win32"
             has_waited = waits != count_waits()
+            shard.has_history |= item == 0 and self._calls > 0
             self._calls += 1
             script_state.is_new = False
             if exists_unrecorded(_STUB_MARK):
@@ -143,15 +144,13 @@ class Runner:
                 or background.has_started
                 or (has_waited and self._scan_seconds < max(0.002, now - last))
             )
-            self._finish(shard, outcome, payload, now - last, scans, has_waited, history.take_advanced() if is_last else [])
+            self._finish(shard, outcome, payload, now - last, scans, has_waited)
             shard.finished, last = item + 1, time.perf_counter()
             if is_last or (not shard.is_whole and len(shard.records) > BATCH_BYTES):
                 break
         return True
 
-    def _finish(
-        self, shard: Shard, outcome: Outcome, payload: bytes | bytearray, seconds: float, scans: bool, has_waited: bool, advanced: list[str]
-    ) -> None:
+    def _finish(self, shard: Shard, outcome: Outcome, payload: bytes | bytearray, seconds: float, scans: bool, has_waited: bool) -> None:
         """Records the call, and what it has left."""
         start = time.perf_counter()
         searches = self._folder.take_searches(counts=shard.is_whole)
@@ -172,7 +171,7 @@ class Runner:
         shard.add(outcome, seconds, payload)
         if outputs and outputs[0]:
             shard.add(Outcome.FILES, 0, encode(outputs, sys.maxsize))
-        if any(report := ([*map(tuple, self._folder.take_exclusive() + searches)], *self._folder.take_changes(), advanced)) or has_waited:
+        if any(report := ([*map(tuple, self._folder.take_exclusive() + searches)], *self._folder.take_changes())) or has_waited:
             shard.has_report = True
             shard.add(Outcome.REPORT, 0, encode(report, sys.maxsize))
         if printed:
@@ -202,12 +201,10 @@ class Runner:
                     in_function, in_arguments = ((), ()) if inputs is None else self._results_of(inputs, files)
                     target = self._function(function, files, in_function)
                     args, kwargs = to_worker(load(arguments, files, in_arguments))
-                if modules != len(sys.modules):
-                    history.note_modules()
-                    if not written:
-                        self._folder.discard_imports_writes()
+                if modules != len(sys.modules) and not written:
+                    self._folder.discard_imports_writes()
                 try:
-                    with deadline(time_limit) if time_limit else contextlib.nullcontext(), background.awaiting_background():
+                    with deadline(time_limit) if time_limit else contextlib.nullcontext(), background.noting_exit_handlers():
                         forget_refusals()
                         value = awaited(target(*args, **kwargs))
                         raise_if_caught()
@@ -216,15 +213,16 @@ class Runner:
                     if (retries := retries - 1) < 0:
                         raise
                     print(f"corpgrid: a call raised {type(error).__name__}, and is tried again", file=sys.stderr)
-            if self.lost[0]:
-                history.check_unused(*self.lost, target)
             del args, kwargs, in_function, in_arguments
+            background.finish()
             if type(value) is kept.Unkept:
                 value, keeps = tuple(value), False
             return self._ending_with(value, shard if keeps else None)
         except script_state.Outdated:
             raise
         except BaseException as error:
+            with contextlib.suppress(GridError):
+                background.finish()
             return Outcome.RAISED, self._describe(error)
 
     def _results_of(self, inputs: Inputs, files: Mapping[str, str]) -> list[Any]:
@@ -295,8 +293,7 @@ class Runner:
             for name in ("filename", "filename2") if isinstance(error, OSError) else ():
                 if (path := to_client(getattr(error, name))) is not None:
                     setattr(error, name, path)
-        # The first frame is that of this class.
-        text = "".join(traceback.format_exception(type(error), error, error.__traceback__ and error.__traceback__.tb_next))
+        text = _traceback_of(error)
         if sys.version_info < (3, 11):  # Its tracebacks leave out notes.
             text += "".join(f"{note}\n" for note in vars(error).get("__notes__", ()))
         text = text[-_TRACEBACK_CHARACTERS:]
@@ -308,6 +305,17 @@ class Runner:
             return encode((error, text, None), limit)
         except Exception:
             return encode((RuntimeError(f"the call raised a {type(error).__name__} that cannot be sent"), text, None), limit)
+
+
+def _traceback_of(error: BaseException) -> str:
+    """It looks for no source file that is absent, because the sandbox would record that as a miss of the call."""
+    update = linecache.updatecache
+    linecache.updatecache = lambda filename, module_globals=None: update(filename, module_globals) if exists_unrecorded(filename) else []
+    try:
+        # The first frame is that of `Runner`.
+        return "".join(traceback.format_exception(type(error), error, error.__traceback__ and error.__traceback__.tb_next))
+    finally:
+        linecache.updatecache = update
 
 
 def _has_no_state(function: types.FunctionType) -> bool:

@@ -26,7 +26,7 @@ from .._errors import OutputError
 from . import background, paths
 from .encode import OversizeError
 from .messages import CONTINUED, Layout, Search
-from .patterns import found_by, has_wildcard, is_cache, literal_start, matches
+from .patterns import found_by, has_wildcard, is_cache, is_home_cache, literal_start, matches
 from .scan import FOLDER, Version, exists_unrecorded, mode_of, mount_points, scan, unrecorded
 from .system import STAND_IN_MODE, descriptors_of, make_stand_in, remove_unless_open
 from .withheld import is_own_caller
@@ -69,17 +69,6 @@ def _except_package_searches(listdir: Callable[..., Any]) -> Callable[..., Any]:
             return listdir(opened)
 
     return listing
-
-
-def _check_finalizers() -> None:
-    """Raises if one may have to complete an open file, such as an archive. For a plain file, a flush is enough."""
-    finalizers = getattr(sys.modules.get("multiprocessing.util"), "_finalizer_registry", {})
-    for callback in [each._callback for each in list(finalizers.values()) if each._key[0] is not None]:
-        owner = getattr(callback, "__self__", None)
-        is_plain = type(getattr(owner, "buffer", owner)) in (io.BufferedWriter, io.BufferedRandom, io.FileIO)
-        if not is_plain and not str(getattr(callback, "__module__", "")).startswith(("multiprocessing", "joblib")):
-            message = "A worker keeps a file open for a finalizer, but runs none, so that file would be incomplete."
-            raise OutputError("OUTPUT_REFUSED", message, fix="Open and close the file in each call.")
 
 
 def _must_be_new() -> bool:
@@ -342,7 +331,7 @@ class WorkFolder:
         contents = {self._name_of(path): self._content_of(path) for path in sorted(found) if is_small}
         kept = next(filter(None, map(paths.worker_path_in, contents.values())), None)
         # What is still written to a removed file would be lost.
-        for path in (removed := remove_unless_open(found - self._sent - background.written_by_servers(found))):
+        for path in (removed := remove_unless_open(found - self._sent - background.held_open(found))):
             del self._known[path]
             self._known[os.path.join(os.path.dirname(path), "")] = FOLDER
         for each in (self._keeps_content, self.written, self._private, self._checked, self._appended):
@@ -352,8 +341,6 @@ class WorkFolder:
         if kept:
             message = f"A binary file of the call contains the worker's path {kept}, which cannot be translated there."
             raise OutputError("OUTPUT_REFUSED", message, fix="Pass and store relative paths.")
-        if descriptors_of(found - removed):
-            _check_finalizers()
         bases = {name: digest for name, digest in self._digests.items() if name in contents}
         self._digests.update((name, hashlib.sha256(contents[name]).digest()) for name in map(self._name_of, found - removed))
         contents |= dict.fromkeys([*modes, *(f"{self._name_of(path)}/" for path in folders)], b"")
@@ -412,7 +399,7 @@ class WorkFolder:
 
     def _is_cache(self, path: str) -> bool:
         folder = next(each for each in (self._cwd, *self._folders, self._home or "/", "/") if path.startswith(os.path.join(each, "")))
-        return is_cache(folder, os.path.relpath(path, folder).replace(os.sep, "/"))
+        return (is_cache if self._is_inside(path) else is_home_cache)(folder, os.path.relpath(path, folder).replace(os.sep, "/"))
 
     def take_searches(self, counts: bool) -> list[Search]:
         """Call it before the outputs are removed. A folder that the call has made was not missed."""

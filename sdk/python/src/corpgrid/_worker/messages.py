@@ -2,8 +2,8 @@
 
 The input is a pickled list of calls, and whether the worker must run them all. A call has three `Pickled` values (the function,
 `(args, kwargs)` and the `Settings`), its `Control`, and its `Inputs` or None.
-The output is one byte that says whether the calls printed, and a record for each call that ran: `RECORD`, then the payload. A worker may
-stop after any call; the client sends the remaining ones again. An output with kept results is wrapped in a file set (kept.py).
+The output is one byte with `HAS_PRINTED` and `HAS_HISTORY`, and a record for each call that ran: `RECORD`, then the payload. A worker
+may stop after any call; the client sends the remaining ones again. An output with kept results is wrapped in a file set (kept.py).
 """
 
 from __future__ import annotations
@@ -32,6 +32,8 @@ class Variable(NamedTuple):
     """Where an imported module has the same object."""
     is_in_place: bool
     """The top of the script has made this object, and the program has changed its content."""
+    is_kept: bool = False
+    """The top has made this object of a library, and no copy can take its place. If its value is sent, it is only compared."""
 
 
 class Script(NamedTuple):
@@ -73,10 +75,9 @@ CALLS_VARIABLE = "GRID_CALLS_PER_WORKER"
 """The executor's `max_tasks_per_child`."""
 CLIENT_PATHS_VARIABLE = "GRID_CLIENT_PATHS"
 """Has `Layout.mounts` for the agent (contract/data/client-paths.ts)."""
-NO_CACHE = "!"
-"""Follows the name of an advanced variable that holds a generator, whose use changes it."""
-NEW_POOL = ""
-"""Among the advanced variables of a report: the program has changed something, so the earlier ones no longer count."""
+HAS_PRINTED = 1
+HAS_HISTORY = 2
+"""The process had served calls of earlier shards, so it may have state that a new one lacks."""
 RESTART_STATUS = 75
 """The exit status of a worker that asks for a new process. Where none can be forked, its calls must be sent again."""
 RESTART_ITEM = 2**32 - 1
@@ -204,8 +205,7 @@ class Setup(NamedTuple):
     variables: Sequence[tuple[str, str | bool]] = ()
     """The client's environment variables. True stands for a withheld one."""
     top: TopSource | None = None
-    lost: tuple[Sequence[str], str] = (), ""
-    """What calls had advanced in the workers that a miss has replaced (history.py), and how to avoid that."""
+    allows_background: bool = False
 
 
 STUB_MARK = ".stub-imported"
@@ -242,8 +242,7 @@ class Outcome(enum.IntEnum):
     """The payload encodes the name of the file with the result, and the names of the classes in it."""
     TOP_RAISED = 12
     REPORT = 13
-    """It follows a call that may have used files. The payload encodes each `Search`, its changes that cannot be returned, the files
-    that imports or the top of the script have written, each with its hash if they first checked for it, and what its shard has advanced
-    (history.py)."""
+    """It follows a call that may have used files. The payload encodes each `Search`, its changes that cannot be returned, and the
+    files that imports or the top of the script have written, each with its hash if they first checked for it."""
     PRINTED = 14
     """The payload encodes what the preceding call has printed beyond the size of the log, as pairs of a descriptor and bytes."""

@@ -73,6 +73,11 @@ def is_memmap(value: object) -> bool:
     return type(value).__name__ == "memmap" and type(value).__module__ == "numpy"
 
 
+def is_generator(value: object) -> bool:
+    """Of random numbers."""
+    return f"{type(value).__module__}.".startswith(("random.", "numpy.random."))
+
+
 def is_dispatcher(value: object) -> bool:
     """Whether `functools.singledispatch` has made it."""
     return type(value) is types.FunctionType and value.__code__ is _DISPATCHER.__code__

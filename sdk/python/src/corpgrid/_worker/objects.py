@@ -5,7 +5,6 @@ import functools
 import os
 import re
 import sys
-import sysconfig
 import types
 from collections.abc import Callable
 from os import scandir  # Before the worker wraps it.
@@ -55,7 +54,8 @@ def is_own_module(name: str) -> bool:
 @functools.cache
 def _is_installed(file: str) -> bool:
     folders = Path(file).absolute().parents
-    if Path(sysconfig.get_path("stdlib")) in folders or any(folder.name in ("site-packages", "dist-packages") for folder in folders):
+    # The first use of sysconfig imports a module, and may do so inside an audit hook that then calls this function again.
+    if Path(os.__file__).parent in folders or any(folder.name in ("site-packages", "dist-packages") for folder in folders):
         return True
     roots = {Path(entry).absolute() for entry in sys.path}
     root = next((folder for folder in folders if folder in roots), None)

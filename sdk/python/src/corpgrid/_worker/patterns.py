@@ -11,6 +11,11 @@ from pathlib import Path
 
 from .._file_patterns import shared_pattern
 
+TOOL_CACHE = re.compile(
+    r"(^|/)(__pycache__|node_modules|\.cache/huggingface"
+    r"|\.((mypy|pytest|ruff)_cache|hypothesis|ipynb_checkpoints|gradle|snakemake|ninja_(log|deps)|corpgrid-[^/]*))(/|$)"
+)
+"""Only names that a certain tool has chosen. A program may keep its results in any other, also in `.cache`."""
 _CACHE_MARKS = ("CACHEDIR.TAG", "pyvenv.cfg", "func_code.py")
 """A folder with one of these is a cache. `joblib.Memory` writes the last."""
 _search, _search_hidden = glob.iglob, Path.glob  # Before the worker wraps them.
@@ -20,17 +25,20 @@ def is_cache(folder: str, name: str) -> bool:
     """Whether a path below the folder holds what a tool makes again if it is missing. `name` has slashes."""
     parts = name.split("/")
     folders = (os.path.join(folder, *parts[:length]) for length in range(1, len(parts) + 1) if parts[length - 1] != "..")
-    is_known = (
-        (parts[-1] == ".gitignore" and _ignores_all(os.path.join(folder, name)))
-        or "node_modules" in parts
-        or shared_pattern("toolCache").search(name)
-    )
+    is_known = TOOL_CACHE.search(name) or (parts[-1] == ".gitignore" and _is_of_joblib(os.path.join(folder, name)))
     return bool(is_known) or any(os.access(os.path.join(each, mark), os.F_OK) for each in folders for mark in _CACHE_MARKS)
 
 
-def _ignores_all(file: str) -> bool:
-    """As the .gitignore that `joblib.Memory` writes above its cache."""
-    return os.path.isfile(file) and bool(os.stat(file).st_mode & stat.S_IRUSR) and Path(file).read_bytes().split()[-1:] == [b"*"]
+def _is_of_joblib(file: str) -> bool:
+    """`joblib.Memory` writes a .gitignore above its cache."""
+    return (
+        os.path.isfile(file) and bool(os.stat(file).st_mode & stat.S_IRUSR) and Path(file).read_bytes().startswith(b"# Created by joblib")
+    )
+
+
+def is_home_cache(home: str, name: str) -> bool:
+    """Nobody keeps results in the `.cache` of a home."""
+    return bool(shared_pattern("toolCache").search(name)) or is_cache(home, name)
 
 
 def found_by(pattern: str, has_hidden: bool = False) -> Iterator[str]:

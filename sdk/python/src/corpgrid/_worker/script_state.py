@@ -6,6 +6,7 @@ A variable is loaded when a call first needs it, and never again. A call that br
 import contextlib
 import functools
 import importlib
+import io
 import pickle
 import types
 from collections.abc import Callable
@@ -13,8 +14,7 @@ from typing import Any
 
 import cloudpickle
 
-from .._errors import RUN_MAIN_FIX
-from . import history, script
+from . import script
 from .messages import Key, Script, Stream, Variable
 from .module_values import ABSENT, can_be_refilled, is_data, refill
 from .objects import is_own_module, tracked_id
@@ -30,7 +30,9 @@ _current: list[Script] = []
 """Those that need no work."""
 _differing: set[str] = set()
 """The globals to which the top has given other data here than on the client."""
-_PLUMBING = ("logging", "threading", "_thread", "concurrent", "multiprocessing", "queue", "_io")
+_uncertain: set[str] = set()
+"""The objects of the top that calls have used and the worker has kept, and that are not known to equal the client's."""
+_PLUMBING = ("logging", "threading", "_thread", "concurrent", "multiprocessing")
 is_new = True
 """The process was started for the current call, so another one would be no better."""
 
@@ -90,7 +92,6 @@ def receive(sent: Script, load: Callable[[Stream], Any]) -> None:
             missing.append((variables, stream))
     if is_outdated and not is_new:
         raise Outdated
-    before = dict(script.namespace)
     for module, name in filter(_is_untouched, sent.deleted):
         _namespace(module).pop(name, None)
     for (module, name), kind in sent.unsent:
@@ -100,7 +101,11 @@ def receive(sent: Script, load: Callable[[Stream], Any]) -> None:
     for variables, stream in missing:
         token = object()
         values = () if stream is None else load(stream)
-        is_own = stream is None or (not any(each.digest for each in variables) and _equal_top(variables, values))
+        is_unchanged = not any(each.digest for each in variables)
+        is_own = stream is None or (is_unchanged and _equal_top(variables, values))
+        if is_unchanged and (kept := [each.key[1] for each in variables if each.is_kept and not _is_imported(each)]):
+            _uncertain.update(kept if stream is None or not is_own else ())
+            is_own = True
         for module, name in (each.key for each in variables if is_own):
             if type(_namespace(module).get(name)) is Withheld and name in script.from_top:  # The program has undone its change.
                 _namespace(module)[name] = script.from_top[name]
@@ -111,11 +116,8 @@ def receive(sent: Script, load: Callable[[Stream], Any]) -> None:
             if variable.key[0] not in _imported and _is_untouched(variable.key):
                 _assign(variable, to_worker(value), is_alone=len(variables) == 1)
         _held.update({each.key: (each.digest, token) for each in variables if each.key not in _held})
-    for variables, stream in sent.groups if _differing else ():
-        for name in (each.key[1] for each in variables if stream is None):
-            _withhold_if_mismatched(name)
-    for name in [each for each, value in before.items() if script.namespace.get(each, ABSENT) is not value and each in script.from_top]:
-        history.note(name)
+    if _differing:
+        _withhold_mismatched([each.key[1] for variables, stream in sent.groups if stream is None for each in variables])
     if not is_outdated:
         _current[:] = [sent, *_current[:7]]
 
@@ -142,23 +144,29 @@ def _is_like(own: object, sent: object) -> bool:
     return True
 
 
+def _is_imported(variable: Variable) -> bool:
+    return variable.origin is not None and not script.sources_of_global(variable.key[1], _holds_data)
+
+
 def _holds_data(name: str) -> bool:
     kind = type(script.from_top.get(name))
     is_code = issubclass(kind, type | types.FunctionType | types.ModuleType)
-    return name in script.from_top and not is_code and str(kind.__module__).partition(".")[0] not in _PLUMBING
+    is_file = issubclass(kind, io.IOBase) and kind not in (io.BytesIO, io.StringIO)
+    return name in script.from_top and not (is_code or is_file) and str(kind.__module__).partition(".")[0] not in _PLUMBING
 
 
-def _withhold_if_mismatched(name: str) -> None:
-    """The worker's own object must not meet the client's version of the data that the top has built it from, or from it."""
-    is_own = _holds_data(name) and script.namespace.get(name) is script.from_top[name]
-    if is_own and (source := min(_differing & script.sources_of_global(name, _holds_data), default=None)):
-        message = f"The top of the script computes {name} from {source}, which has another value each time that it runs."
-        script.namespace[name] = Withheld(message, RUN_MAIN_FIX)
-    elif is_own and "random" not in str(type(script.from_top[name]).__module__):
-        sources = {each: script.sources_of_global(each, _holds_data) for each in sorted(_differing)}
-        if derived := next((each for each, found in sources.items() if name in found and _differing.isdisjoint(found)), None):
-            message = f"The top of the script computes {derived} from {name}, and gets another value each time that it runs."
-            script.namespace[name] = Withheld(message, RUN_MAIN_FIX)
+def _withhold_mismatched(unsent: list[str]) -> None:
+    """While the client's data equals the worker's, calls give a spawned pool's result. After that, they must give a forked one's.
+
+    Of the `unsent` plain values, such as paths and devices, only those count that the top computes from the differing data.
+    """
+    for name in {*unsent, *_uncertain}:
+        if _holds_data(name) and script.namespace.get(name) is script.from_top[name]:
+            sources = _differing if name in _uncertain else _differing & script.sources_of_global(name, _holds_data)
+            if source := min(sources, default=None):
+                message = f"The top of the script gives {source} another value here than on the client, and {name} may not match it."
+                fix = f"Assign {source} below the __main__ guard, or create {name} in an initializer."
+                script.namespace[name] = Withheld(message, fix)
 
 
 def _is_untouched(key: Key) -> bool:
@@ -177,7 +185,6 @@ def _assign(variable: Variable, value: Any, is_alone: bool) -> None:
         refill(original, value)
         value = original if is_alone else value
     _namespace(module)[name] = value
-    history.note(name)
     if callable(value) and getattr(value, "__qualname__", None) == name:
         script.define(value)
 

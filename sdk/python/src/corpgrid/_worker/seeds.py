@@ -8,7 +8,7 @@ from typing import Any
 def reseed() -> None:
     """After a fork, which does this only for `random`."""
     if numpy := sys.modules.get("numpy.random"):
-        numpy.set_state(numpy.RandomState().get_state())  # After `seed()`, history.py would take it for seeded.
+        numpy.seed()
 
 
 class ImportsKeepSeeds:
