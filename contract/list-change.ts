@@ -1,12 +1,15 @@
 import { z } from 'zod';
 
 /** A list that replaces the stored one, or items to add and to remove. Those leave the items that someone else has changed meanwhile. */
-export type ListChange = readonly string[] | { readonly add: readonly string[]; readonly remove: readonly string[] };
+export type ListChange =
+  | readonly string[]
+  | { readonly add: readonly string[]; readonly remove: readonly string[]; readonly mayEmpty?: boolean | undefined };
+
+export const EXPECTED_CHANGE = 'expected a list, or an object with the lists add and remove';
 
 export function listChange<List extends z.ZodType>(list: List) {
-  return z.union([list, z.strictObject({ add: list, remove: list })], {
-    error: 'expected a list, or an object with the lists add and remove',
-  });
+  const mayEmpty = z.boolean().optional().describe('allow the removal of the last pool or site, which lifts the restriction');
+  return z.union([list, z.strictObject({ add: list, remove: list, mayEmpty })], EXPECTED_CHANGE);
 }
 
 export function isListEdit(value: unknown): value is Exclude<ListChange, readonly string[]> {

@@ -1,9 +1,16 @@
-import type { NoticeFilter, NoticeSummary, NoticeTarget } from '#contract/api/notices.ts';
+import { MAX_TARGETS, type NoticeFilter, type NoticeSummary, type NoticeTarget } from '#contract/api/notices.ts';
+import { GridError } from '#runtime/errors.ts';
 
 import type { JobTally } from './job-tally.ts';
 
 /** A recipient of notifications. Equal targets of a tenant have the same `digest`. `ciphertext` is a webhook's encrypted URL. */
 export type StoredTarget = NoticeTarget & { readonly digest: string; readonly ciphertext?: string };
+
+/** @throws GridError CONFLICT if there are too many */
+export function limitedTargets(targets: StoredTarget[]): StoredTarget[] {
+  if (targets.length <= MAX_TARGETS) return targets;
+  throw new GridError('CONFLICT', `at most ${MAX_TARGETS} notice targets are allowed`, { path: 'notify' });
+}
 
 /** A notice is pending while it has `nextAt`. Afterwards it has failed if it has an `error`, and was delivered otherwise. */
 export type NoticeRow = Omit<NoticeSummary, 'to' | 'state'> & { readonly target: StoredTarget } & Pick<JobTally, 'interruptions'>;

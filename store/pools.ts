@@ -1,7 +1,6 @@
-import { isListEdit, type ListChange } from '#contract/list-change.ts';
+import type { ListChange } from '#contract/list-change.ts';
 import { type PoolRules, sortedNames } from '#contract/pools/pool-rules.ts';
 import type { AutoscalerReport, PoolChange, PoolScale } from '#contract/api/pools.ts';
-import { GridError } from '#runtime/errors.ts';
 
 import type { DeviceRow } from './rows.ts';
 
@@ -52,15 +51,8 @@ export interface PoolMethods {
   changePool(name: string, change: PoolChange): Promise<boolean>;
   /** Devices, tokens and tenants keep referring to the deleted pool's name. Returns false if the pool does not exist. */
   deletePool(name: string): Promise<boolean>;
-  /** Changes all of these devices in one transaction. Unknown ids are ignored. */
+  /** Changes all of these devices in one transaction. Unknown ids are ignored. @throws GridError as `changedList` */
   changeDevices(ids: readonly string[], change: SettingsChange): Promise<void>;
-}
-
-/** An empty list of pools or sites restricts nothing, and two removals must not add up to that. @throws GridError CONFLICT */
-export function keepRestriction(path: string, after: readonly string[], change: ListChange | undefined): void {
-  if (after.length > 0 || !isListEdit(change) || change.remove.length === 0) return;
-  const fix = 'look at the present list. To lift the restriction, empty the whole list';
-  throw new GridError('CONFLICT', `this removes the last of the ${path}, which would lift the restriction`, { path, fix });
 }
 
 /** The `pools` field of a row, to be spread into it. It is omitted for an empty list. */

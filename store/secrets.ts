@@ -7,11 +7,8 @@ export interface SecretRow extends Omit<SecretSummary, 'readable'> {
 
 /** The encrypted secrets of tenants. */
 export interface SecretMethods {
-  /** Replaces a secret of the same tenant, name and owner, unless `ifAbsent` is set. */
-  saveSecret(secret: SecretRow, ifAbsent?: boolean): Promise<void>;
+  /** Replaces the tenant's secrets with those that `change` returns, in one transaction. Changes of one tenant take turns. */
+  changeSecrets(tenant: string, change: (stored: readonly SecretRow[]) => readonly SecretRow[]): Promise<void>;
   /** Sorted by tenant, name and owner. A null `tenant` lists the secrets of all tenants. */
   listSecrets(tenant: string | null): Promise<readonly SecretRow[]>;
-  deleteSecret(secret: Pick<SecretRow, 'tenant' | 'name' | 'owner'>): Promise<boolean>;
-  /** Replaces the ciphertext, unless the secret has been changed or deleted since it was read. */
-  reencryptSecret(read: SecretRow, ciphertext: string): Promise<void>;
 }

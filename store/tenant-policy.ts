@@ -1,25 +1,39 @@
 import type { TenantSummary } from '#contract/api/tenant-policy.ts';
 import type { TenantStorage } from '#contract/data/storage.ts';
+import { HostPatterns } from '#contract/jobs/host-pattern.ts';
 import type { ListChange } from '#contract/list-change.ts';
 import type { ObjectRef } from '#contract/primitives.ts';
 import { settingsAfter } from '#contract/setting.ts';
 
+import { changedList } from './rules/edits.ts';
 import type { JobLimitMethods } from './rules/job-limits.ts';
-import type { StoredTarget } from './notices.ts';
+import { limitedTargets, type StoredTarget } from './notices.ts';
 
 /** A tenant's quotas, and its share of a full grid. */
 export type TenantPolicy = Omit<TenantSummary, 'name' | 'pools' | 'notify'> & { readonly notify?: readonly StoredTarget[] };
 
 /** Omitted fields stay, and null restores a default. `pools` restricts the tenant's work to them, unless the list is empty. */
-export type TenantChange = { readonly [K in keyof Omit<TenantPolicy, 'allowHosts'>]?: TenantPolicy[K] | null | false | undefined } & {
+export type TenantChange = {
+  readonly [K in keyof Omit<TenantPolicy, 'allowHosts' | 'notify'>]?: TenantPolicy[K] | null | false | undefined;
+} & {
   readonly allowHosts?: ListChange | undefined;
   readonly pools?: ListChange | undefined;
+  readonly notify?: readonly StoredTarget[] | undefined;
+  /** The digests of the targets to remove. With it, `notify` is added to the other targets instead of replacing them. */
+  readonly unnotify?: readonly string[] | undefined;
+  /** Refuses a tenant that exists. */
+  readonly create?: boolean | undefined;
 };
 
 export const DEFAULT_POLICY: TenantPolicy = { weight: 1, maxRunning: null, maxGpus: null };
 
-export function policyAfter(before: TenantPolicy, change: Partial<Record<keyof TenantPolicy, unknown>>): TenantPolicy {
-  return { ...DEFAULT_POLICY, ...settingsAfter(before, change) };
+/** @throws GridError BAD_REQUEST, CONFLICT if a list becomes too long */
+export function policyAfter(before: TenantPolicy, { unnotify, ...change }: Omit<TenantChange, 'pools' | 'create'>): TenantPolicy {
+  const allowHosts = changedList('allowHosts', HostPatterns, before.allowHosts, change.allowHosts);
+  const added = change.notify ?? [];
+  const isKept = ({ digest }: StoredTarget): boolean => !unnotify?.includes(digest) && added.every((each) => each.digest !== digest);
+  const notify = unnotify === undefined ? change.notify : limitedTargets([...(before.notify ?? []).filter(isKept), ...added]);
+  return { ...DEFAULT_POLICY, ...settingsAfter(before, { ...change, allowHosts, notify }) };
 }
 
 /** `from` and `to` are persons. Unfinished jobs and batches then call models with `keyId`, a key of `to`. */
@@ -28,7 +42,7 @@ export type HandOverCounts = Readonly<Record<'jobs' | 'batches' | 'files', numbe
 
 /** Tenant policies. A tenant without a stored policy has the default. */
 export interface TenantMethods extends StorageMethods, JobLimitMethods {
-  /** Creates or changes the tenant in one transaction, and returns its policy. */
+  /** Creates or changes the tenant in one transaction, and returns its policy. @throws GridError BAD_REQUEST, CONFLICT */
   setTenantPolicy(tenant: string, change: TenantChange, at: number): Promise<TenantPolicy>;
   /** The policies of all known tenants, by name. */
   tenantPolicies(): Promise<ReadonlyMap<string, TenantPolicy>>;

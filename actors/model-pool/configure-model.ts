@@ -1,6 +1,5 @@
 import { SLOW_ASK } from '#actors/ask-deadlines.ts';
 import type { Services } from '#actors/services.ts';
-import { changedList } from '#actors/services/changed-list.ts';
 import { checkLoadable } from '#actors/services/models/model-need.ts';
 import { ownerOfAlias } from '#actors/services/models/name-checks.ts';
 import { requirePools } from '#actors/services/pools/require-pools.ts';
@@ -13,6 +12,7 @@ import { sortedNames } from '#contract/pools/pool-rules.ts';
 import { refuseWhileUnavailable } from '#runtime/database/connection-errors.ts';
 import { GridError } from '#runtime/errors.ts';
 import { withBaseLimits } from '#store/rules/base-limits.ts';
+import { changedList } from '#store/rules/edits.ts';
 import type { ModelSettingsRow, StoredModelRow } from '#store/stored-models.ts';
 
 import { chooseContext } from './choose-context.ts';

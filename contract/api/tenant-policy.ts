@@ -1,9 +1,10 @@
 import { z } from 'zod';
 
 import { HostPatterns } from '../jobs/host-pattern.ts';
+import { EXPECTED_CHANGE } from '../list-change.ts';
 import { PoolNames } from '../pools/pool-names.ts';
 import { changeShape, type Settings, SWITCH, type ValuesOf } from '../setting.ts';
-import { type NoticeTarget, Notify } from './notices.ts';
+import { MAX_TARGETS, type NoticeTarget, Notify } from './notices.ts';
 
 export const TenantName = z.string().regex(/^[a-z0-9][a-z0-9-]{0,62}$/, 'expected a name of lower-case letters, digits and -');
 
@@ -110,8 +111,8 @@ export const PersonName = z.string().regex(/^[^\0]{1,300}$/, 'expected the name 
 /** The body of `PUT /api/tenants/NAME`. Omitted fields stay unchanged, and null restores a default. */
 export const PolicyChange = z.strictObject({
   ...changeShape(TENANT_SETTINGS),
-  /** Replaces the targets that get the notices of all its jobs and schedules. */
-  notify: Notify.optional(),
+  /** The targets that get the notices of all its jobs and schedules. A list replaces them, and `remove` has the ids of present ones. */
+  notify: z.union([Notify, z.strictObject({ add: Notify, remove: z.array(z.string()).max(MAX_TARGETS) })], EXPECTED_CHANGE).optional(),
   create: z.boolean().optional().describe('refuse a name that is in use'),
 });
 export type PolicyChange = z.input<typeof PolicyChange>;
@@ -125,5 +126,5 @@ export interface TenantSummary extends Omit<ValuesOf<typeof TENANT_SETTINGS>, 'm
   readonly maxRunning: number | null;
   /** The maximum number of GPUs in use; null for no limit. */
   readonly maxGpus: number | null;
-  readonly notify?: readonly NoticeTarget[];
+  readonly notify?: readonly (NoticeTarget & { readonly id: string })[];
 }

@@ -27,7 +27,10 @@ export async function handOver(args: GatewayArgs, order: Order): Promise<HandedO
   const kept = own.filter((secret) => secrets.some((other) => wouldOverride(secret, other, to)));
   const moved = own.filter((secret) => !kept.includes(secret));
   // Both have the secrets until all work has its new owner, so that no attempt starts without them.
-  for (const secret of moved) await store.saveSecret({ ...secret, owner: to }, true);
+  await store.changeSecrets(tenant, (stored) => {
+    const lacking = moved.filter(({ name }) => !stored.some((row) => row.name === name && row.owner === to));
+    return [...stored, ...lacking.map((secret) => ({ ...secret, owner: to }))];
+  });
   const schedules = await handOverSchedules(store, order, { id: key.id, name: to, expiresAt: key.expiresAt ?? null });
   const deployed = (await store.listDeployments(tenant)).filter((row) => deploymentOwner(row) === from);
   for (const { id } of deployed) await deployments.routes(id).handOver({ owner: to, keyId: key.id }, ASK);
@@ -35,7 +38,8 @@ export async function handOver(args: GatewayArgs, order: Order): Promise<HandedO
   jobOwners.forgetAll();
   // A model server goes on with the secrets of the admin who registered it.
   const ofServers = (await store.listModelServers()).flatMap(({ spec }) => spec.secrets ?? []);
-  for (const secret of moved) if (secret.shared || !ofServers.includes(secret.name)) await store.deleteSecret(secret);
+  const given = moved.flatMap(({ name, shared }) => (shared || !ofServers.includes(name) ? name : []));
+  await store.changeSecrets(tenant, (stored) => stored.filter(({ name, owner }) => owner !== from || !given.includes(name)));
   return { ...order, ...counts, schedules, deployments: deployed.length, secrets: moved.length, keptSecrets: kept.map(({ name }) => name) };
 }
 

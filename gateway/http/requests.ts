@@ -69,11 +69,6 @@ export function parse<T extends z.ZodType>(schema: T, value: unknown, code: 'BAD
   throw new GridError(code, message, code === 'BAD_SPEC' ? { path, fix: 'docs/reference/job-spec.md describes each field' } : { path });
 }
 
-/** The refusal of a request with `create`. `what` is like `tenant lab`. */
-export function nameInUse(what: string): GridError {
-  return new GridError('CONFLICT', `the ${what} exists already`, { path: 'name', fix: 'choose another name, or change the existing one' });
-}
-
 /** The response body for an error. An unexpected error reveals no internals. */
 export function problemOf(thrown: unknown, requestId?: string): ProblemJson {
   const error = asRefusal(thrown);

@@ -6,7 +6,6 @@ import type { ApiKeyRow } from '#store/rows.ts';
 import { countedAttempts, type LimitedJob } from '#store/rules/quota.ts';
 
 import type { GatewayArgs } from '../context.ts';
-import { nameInUse } from '../http/requests.ts';
 import type { Serve } from '../http/router.ts';
 
 const amountOf = ({ uses = {} }: LimitedJob, name: string): number => (Object.hasOwn(uses, name) ? (uses[name] ?? 0) : 0);
@@ -67,8 +66,7 @@ export function limitRoutes(serve: Serve, { services, placement, jobs, host }: G
   });
 
   serve('PUT /api/resources/:name', async ({ params: { name }, body: { count, create } }) => {
-    if (create && (await services.store.countedResources()).has(name)) throw nameInUse(`resource ${name}`);
-    await services.store.setCountedResource(name, count);
+    await services.store.setCountedResource(name, count, create);
     placement.policiesChanged();
     return summaryOf(name, count, await services.store.resourceUsers(host.clock.wall()), null);
   });

@@ -4,9 +4,9 @@ import { mayChange } from '#contract/api/owner-check.ts';
 import { personName } from '#contract/api/person.ts';
 import { isBucketSecret, parseBucketSecret } from '#contract/data/bucket-secret.ts';
 import { GridError } from '#runtime/errors.ts';
+import { nameInUse } from '#store/rules/edits.ts';
 
 import type { GatewayArgs } from '../context.ts';
-import { nameInUse } from '../http/requests.ts';
 import type { Serve } from '../http/router.ts';
 
 export function tenantOf(by: Principal, named: string | undefined): string {
@@ -39,24 +39,21 @@ export function secretRoutes(serve: Serve, { services: { secrets, store }, host 
       throw new GridError('CONFLICT', `the tenant ${tenant} shares its work, so its submitters can use all its secrets`, {
         fix: `share the secret, or ask an admin to run \`corpgrid tenants set ${tenant} --share-work off\``,
       });
-    const all = await store.listSecrets(tenant);
-    const own = all.find((row) => row.name === name && row.owner === person);
-    const common = all.find((row) => row.name === name && row.shared);
-    // A secret that an admin sets for another tenant is meant for its members.
-    const isForAll = body.owner === undefined && (tenant !== by.tenant || common !== undefined);
-    const shared = body.shared ?? (isOpen || (own?.shared ?? isForAll));
-    if (body.create && (own ?? (shared && common))) throw nameInUse(`secret ${name}`);
-    // A name has one shared secret, which keeps its owner. One for a bucket overrides the shared `s3:*`.
-    const overridden = shared ? (common ?? all.find((row) => parsed && row.name === 's3:*' && row.shared)) : undefined;
-    if (overridden !== undefined && !mayChange(by, overridden.owner))
-      throw new GridError('FORBIDDEN', `the shared secret ${overridden.name} belongs to ${overridden.owner}`, {
-        fix: 'ask its owner or an admin to set it for everyone, or set one for your own jobs with --no-shared',
-      });
-    const owner = (shared ? common?.owner : undefined) ?? person;
-    const saved = await secrets.set({ tenant, name, owner, shared, updatedAt: host.clock.wall(), updatedBy: by.name }, body.value);
-    // The person's jobs would otherwise keep the old value.
-    if (own !== undefined && owner !== person) await store.deleteSecret(own);
-    return saved;
+    return secrets.set({ tenant, name, owner: person, updatedAt: host.clock.wall(), updatedBy: by.name }, body.value, (all) => {
+      const own = all.find((row) => row.name === name && row.owner === person);
+      const common = all.find((row) => row.name === name && row.shared);
+      // A secret that an admin sets for another tenant is meant for its members.
+      const isForAll = body.owner === undefined && (tenant !== by.tenant || common !== undefined);
+      const shared = body.shared ?? (isOpen || (own?.shared ?? isForAll));
+      if (body.create && (own ?? (shared && common))) throw nameInUse(`secret ${name}`);
+      // A name has one shared secret, which keeps its owner. One for a bucket overrides the shared `s3:*`.
+      const overridden = shared ? (common ?? all.find((row) => parsed && row.name === 's3:*' && row.shared)) : undefined;
+      if (overridden !== undefined && !mayChange(by, overridden.owner))
+        throw new GridError('FORBIDDEN', `the shared secret ${overridden.name} belongs to ${overridden.owner}`, {
+          fix: 'ask its owner or an admin to set it for everyone, or set one for your own jobs with --no-shared',
+        });
+      return { owner: shared ? common?.owner : undefined, shared };
+    });
   });
 
   serve('DELETE /api/secrets/:name', async ({ params: { name }, query, by }) => {
@@ -65,8 +62,11 @@ export function secretRoutes(serve: Serve, { services: { secrets, store }, host 
     const candidates =
       query.owner === undefined ? await secrets.usableBy({ tenant, name: by.name }) : named.filter(({ owner }) => owner === query.owner);
     const secret = candidates.find((row) => row.name === name);
-    if (secret !== undefined) requireOwner(by, secret.owner, `the secret ${name}`);
-    if (secret !== undefined && (await store.deleteSecret(secret))) return { tenant, name };
+    if (secret !== undefined) {
+      requireOwner(by, secret.owner, `the secret ${name}`);
+      await store.changeSecrets(tenant, (stored) => stored.filter((row) => row.name !== name || row.owner !== secret.owner));
+      return { tenant, name };
+    }
     const fix = named.length === 0 ? '`corpgrid secrets` lists them' : 'an admin deletes the secret of another person with --owner NAME';
     throw new GridError('NOT_FOUND', `${query.owner ?? personName(by.name)} has no secret ${name} in the tenant ${tenant}`, { fix });
   });

@@ -1,13 +1,10 @@
 import { countAll } from '#actors/retention/sweep.ts';
-import { changedList } from '#actors/services/changed-list.ts';
 import { storeTargets } from '#actors/services/notices/targets.ts';
 import { requirePools } from '#actors/services/pools/require-pools.ts';
 import { measureStorage } from '#actors/services/storage/admit-bytes.ts';
-import { shownTargets } from '#contract/api/notices.ts';
 import type { TenantSummary } from '#contract/api/tenant-policy.ts';
 import type { TenantStorage } from '#contract/data/storage.ts';
-import { HostPatterns } from '#contract/jobs/host-pattern.ts';
-import { PoolNames } from '#contract/pools/pool-names.ts';
+import { listAfter } from '#contract/list-change.ts';
 import { VIEWERS } from '#contract/routes/route.ts';
 import { GridError } from '#runtime/errors.ts';
 import { mapBounded } from '#runtime/map-bounded.ts';
@@ -15,7 +12,7 @@ import { poolsField } from '#store/pools.ts';
 import type { TenantPolicy } from '#store/tenant-policy.ts';
 
 import type { GatewayArgs } from '../context.ts';
-import { nameInUse, reportScope, untilClosed } from '../http/requests.ts';
+import { reportScope, untilClosed } from '../http/requests.ts';
 import type { Serve } from '../http/router.ts';
 import { tenantOf } from './secret-routes.ts';
 
@@ -23,8 +20,8 @@ import { tenantOf } from './secret-routes.ts';
 const COUNTING_MS = 10_000;
 const DEFAULT_LARGEST = 5;
 
-function summaryOf(name: string, policy: TenantPolicy, pools: readonly string[] | undefined): TenantSummary {
-  return { name, ...policy, ...(policy.notify && { notify: shownTargets(policy.notify) }), ...poolsField(pools) };
+function summaryOf(name: string, { notify, ...policy }: TenantPolicy, pools: readonly string[] | undefined): TenantSummary {
+  return { name, ...policy, ...(notify && { notify: notify.map(({ digest, to, on }) => ({ id: digest, to, on })) }), ...poolsField(pools) };
 }
 
 /** Quotas, weights, allowed hosts and pools of tenants, for administrators; and what tenants store. */
@@ -34,20 +31,18 @@ export function tenantRoutes(serve: Serve, { services, placement, pools, host, k
     return Array.from(policies, ([name, policy]) => summaryOf(name, policy, bound.get(name)));
   });
 
-  serve('PUT /api/tenants/:name', async ({ params: { name }, body: { create, ...change } }) => {
-    const before = (await services.store.tenantPolicies()).get(name);
-    if (create && before) throw nameInUse(`tenant ${name}`);
-    const bound = (await services.store.poolRules()).bound.get(name);
-    const boundAfter = changedList('pools', PoolNames, bound, change.pools);
-    await requirePools(services.store, boundAfter, bound);
-    const hosts = changedList('allowHosts', HostPatterns, before?.allowHosts, change.allowHosts);
-    const notify = change.notify && (await storeTargets(services, name, change.notify, host.clock.wall(), hosts));
+  serve('PUT /api/tenants/:name', async ({ params: { name }, body: { notify: targets, ...change } }) => {
+    const { store } = services;
+    await requirePools(store, listAfter([], change.pools), (await store.poolRules()).bound.get(name));
+    const hosts = listAfter((await store.tenantPolicies()).get(name)?.allowHosts, change.allowHosts);
+    const { add, remove: unnotify } = targets && 'add' in targets ? targets : { add: targets };
+    const notify = add && (await storeTargets(services, name, add, host.clock.wall(), hosts));
     const policy = await pools
-      .changeTenant(name, { ...change, notify })
+      .changeTenant(name, { ...change, notify, unnotify })
       .finally(() => change.shareWork !== undefined && knownKeys.forgetAll());
     if (typeof change.storageBytes === 'number') await measure(name, host.clock.now() + COUNTING_MS);
     placement.policiesChanged();
-    return summaryOf(name, policy, boundAfter);
+    return summaryOf(name, policy, (await store.poolRules()).bound.get(name));
   });
 
   async function measure(tenant: string, until: number, signal?: AbortSignal): Promise<TenantStorage> {

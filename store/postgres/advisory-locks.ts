@@ -2,6 +2,7 @@
 export const ADVISORY_LOCKS = {
   logs: 24_001,
   parallelLimit: 24_002,
+  secrets: 24_003,
   usageTotals: 24_009,
   storage: 24_082,
   storageTotals: 24_083,

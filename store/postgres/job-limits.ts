@@ -4,6 +4,7 @@ import type { JobLimits } from '#contract/api/job-limits.ts';
 import { type Person, personName } from '#contract/api/person.ts';
 import type { KeyLimits } from '#contract/api/usage.ts';
 
+import { nameInUse } from '../rules/edits.ts';
 import type { JobLimitMethods } from '../rules/job-limits.ts';
 import { countQuotas, HAS_QUOTA, type JobWithQuota, PERSON, readLimitedJobs, readResources } from './claims/hold-quotas.ts';
 import { unfoldWhere } from './shards/chunks.ts';
@@ -53,9 +54,13 @@ export function jobLimitMethods(db: Database): JobLimitMethods {
         return rows.map(({ id }) => id);
       }),
     countedResources: () => readResources(db),
-    async setCountedResource(name, count) {
-      const upsert = sql`insert into counted_resources values (${name}, ${count}) on conflict (name) do update set count = excluded.count`;
-      await (count === null ? sql`delete from counted_resources where name = ${name}` : upsert).execute(db);
+    async setCountedResource(name, count, create = false) {
+      if (count === null) return void (await sql`delete from counted_resources where name = ${name}`.execute(db));
+      const { rows } = await sql`
+        insert into counted_resources values (${name}, ${count})
+        on conflict (name) do update set count = excluded.count where not ${create}::boolean returning name
+      `.execute(db);
+      if (rows.length === 0) throw nameInUse(`resource ${name}`);
     },
     resourceUsers: (at) => readLimitedJobs(db, [], [], at),
     async quotasOf(jobs, at) {

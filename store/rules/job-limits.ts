@@ -17,8 +17,8 @@ export interface JobLimitMethods {
   ): Promise<readonly string[]>;
   /** The total number of units of each counted resource, sorted by its name. */
   countedResources(): Promise<ReadonlyMap<string, number>>;
-  /** Null deletes the resource. */
-  setCountedResource(name: string, count: number | null): Promise<void>;
+  /** Null deletes the resource. @throws GridError CONFLICT if `create` is set and the resource exists */
+  setCountedResource(name: string, count: number | null, create?: boolean): Promise<void>;
   /** The unfinished jobs that use counted resources, oldest first. With the present time, stopping attempts and their jobs count too. */
   resourceUsers(at?: number): Promise<readonly LimitedJob[]>;
   /** What a claim for these jobs would count now. It locks nothing. `at` is as for `resourceUsers`. */

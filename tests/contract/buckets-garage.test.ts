@@ -53,7 +53,7 @@ async function using<T>(use: (bucket: Bucket) => Promise<T>, setup: Setup = {}):
   const { tenant = 'physics', allowHosts = [front.target], bucketHosts = [front.target], network } = setup;
   const secrets = testVault(store);
   for (const [name, value] of Object.entries(setup.secrets ?? { 's3:grid': front.secret() }))
-    await secrets.set({ tenant, name, owner: 'ann', shared: false, updatedAt: 1, updatedBy: 'ann' }, value);
+    await secrets.set({ tenant, name, owner: 'ann', updatedAt: 1, updatedBy: 'ann' }, value, () => ({ shared: false }));
   await store.setTenantPolicy(tenant, { weight: 1, maxRunning: null, maxGpus: null, allowHosts }, 1);
   const options = {
     user: { tenant, name: 'ann' },

@@ -97,15 +97,5 @@ export function storeNoticesContract(open: OpenStore): void {
       await store.pruneNotices(9_001);
       expect(await listed(scene)).toEqual([]);
     });
-
-    it('keeps the first of two generated secrets', async () => {
-      const { store } = await Scene.open(open);
-      for (const ciphertext of ['first', 'second'])
-        await store.saveSecret(
-          { tenant: 'acme', name: 'notices:urls', owner: '', shared: true, ciphertext, updatedAt: 0, updatedBy: '' },
-          true,
-        );
-      expect(await store.listSecrets('acme')).toMatchObject([{ ciphertext: 'first' }]);
-    });
   });
 }

@@ -67,6 +67,16 @@ export function storePoolsContract(open: OpenStore): void {
       expect((await store.openSession('d', CAPABILITIES, 4))?.device.pools).toEqual(['a', 'b']);
     });
 
+    it('do not let two simultaneous removals take a device out of all pools', async () => {
+      const { store } = await Scene.open(open);
+      await enrol(store, 'd', ['a', 'b']);
+      const removals = ['a', 'b'].map((pool) => store.changeDevices(['d'], { pools: { add: [], remove: [pool] } }));
+      expect((await Promise.allSettled(removals)).map(({ status }) => status).sort()).toEqual(['fulfilled', 'rejected']);
+      expect((await store.findDevice('d'))?.pools).toHaveLength(1);
+      await store.changeDevices(['d'], { pools: { add: [], remove: ['a', 'b'], mayEmpty: true } });
+      expect(await store.findDevice('d')).not.toHaveProperty('pools');
+    });
+
     it('lose none of several changes of one device', async () => {
       const { store } = await Scene.open(open);
       await enrol(store, 'd', ['a']);
@@ -74,7 +84,7 @@ export function storePoolsContract(open: OpenStore): void {
       const changes = [
         { pools: { add: ['c'], remove: [] } },
         { pools: { add: ['b'], remove: [] } },
-        { pools: { add: [], remove: ['a'] } },
+        { pools: { add: [], remove: ['a'], mayEmpty: true } },
         { trusted: true },
       ];
       await Promise.all(changes.map((change) => store.changeDevices(['e', 'd', 'unknown'], change)));

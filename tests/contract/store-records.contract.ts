@@ -128,6 +128,38 @@ export function storeRecordsContract(open: OpenStore): void {
       expect([(await store.tenantPolicies()).get('art')?.weight, (await store.poolRules()).bound.get('art')]).toEqual([1, ['a']]);
     });
 
+    it('loses no notice target of a tenant to a simultaneous edit', async () => {
+      const { store } = await Scene.open(open);
+      const target = (digest: string) => ({ to: 'hooks.test', on: 'end' as const, digest });
+      await store.setTenantPolicy('art', { notify: ['a', 'old'].map(target) }, 1);
+      const edits = [
+        { notify: ['a', 'b'].map(target), unnotify: [] },
+        { notify: [target('c')], unnotify: ['old'] },
+      ];
+      await Promise.all(edits.map((edit) => store.setTenantPolicy('art', edit, 2)));
+      const tooMany = { notify: Array.from('defghijklmnopq', target), unnotify: [] };
+      await expect(store.setTenantPolicy('art', tooMany, 3)).rejects.toThrow('at most 16');
+      expect(
+        (await store.tenantPolicies())
+          .get('art')
+          ?.notify?.map(({ digest }) => digest)
+          .sort(),
+      ).toEqual(['a', 'b', 'c']);
+    });
+
+    it('lets only one of several simultaneous creations have a name', async () => {
+      const { store } = await Scene.open(open);
+      async function winnersOf(create: (n: number) => Promise<unknown>): Promise<number[]> {
+        const outcomes = await Promise.allSettled([1, 2, 3].map(create));
+        for (const each of outcomes) if (each.status === 'rejected') expect(each.reason).toMatchObject({ code: 'CONFLICT' });
+        return outcomes.flatMap(({ status }, n) => (status === 'fulfilled' ? n + 1 : []));
+      }
+      const weights = await winnersOf((weight) => store.setTenantPolicy('art', { weight, create: true }, 1));
+      const counts = await winnersOf((count) => store.setCountedResource('matlab', count, true));
+      expect(weights).toEqual([(await store.tenantPolicies()).get('art')?.weight]);
+      expect(counts).toEqual([(await store.countedResources()).get('matlab')]);
+    });
+
     it('lets one caller start a request, until it is given up or forgotten', async () => {
       const { store } = await Scene.open(open);
       const started = await Promise.all([1, 2, 3].map(() => store.startRequest('a', 10, 0)));
@@ -150,15 +182,14 @@ export function storeRecordsContract(open: OpenStore): void {
         updatedAt: 2 ** 40,
         updatedBy: 'ann',
       };
-      const [other, changed] = [
-        { ...secret, tenant: 'art' },
-        { ...secret, ciphertext: 'second' },
-      ];
-      for (const row of [secret, other, changed]) await store.saveSecret(row);
-      for (const row of [secret, other]) await store.reencryptSecret(row, 'again');
-      expect(await store.listSecrets(null)).toEqual([{ ...other, ciphertext: 'again' }, changed]);
-      expect([await store.deleteSecret(other), await store.deleteSecret(other)]).toEqual([true, false]);
-      expect([await store.listSecrets('art'), await store.listSecrets('physics')]).toEqual([[], [changed]]);
+      const other = { ...secret, tenant: 'art' };
+      const owners = ['bob', 'cy', 'di'];
+      await store.changeSecrets('art', () => [other]);
+      await Promise.all(owners.map((owner) => store.changeSecrets('physics', (all) => (all.length > 0 ? all : [{ ...secret, owner }]))));
+      expect(await store.listSecrets(null)).toEqual([other, { ...secret, owner: expect.toBeOneOf(owners) }]);
+      await store.changeSecrets('physics', (all) => all.map((row) => ({ ...row, ciphertext: 'second' })));
+      await store.changeSecrets('art', () => []);
+      expect([await store.listSecrets('art'), await store.listSecrets('physics')]).toMatchObject([[], [{ ciphertext: 'second' }]]);
     });
 
     it('keeps the latest write to a bucket by tenant, endpoint, bucket and key', async () => {

@@ -164,6 +164,15 @@ describeRealGridUi('drafts and repeated requests', (ui) => {
     await page.getByText('resource matlab exists already').waitFor();
   });
 
+  it('lets only one of several people create a shared secret at the same time', async () => {
+    const { client } = ui.grid;
+    const create = (owner: string) => client.setSecret('RACED', `of ${owner}`, undefined, { owner, shared: true, create: true });
+    const outcomes = await Promise.allSettled(['ann', 'bob', 'cy'].map(create));
+    const created = outcomes.flatMap((outcome) => (outcome.status === 'fulfilled' ? outcome.value : []));
+    expect(created).toHaveLength(1);
+    expect((await client.secrets()).filter(({ name }) => name === 'RACED')).toEqual(created);
+  });
+
   it('submits a job and creates a key once, although the reply is lost and the page and the coordinator restart', async () => {
     const page = await ui.open('/jobs/new');
     async function pressAcrossReload(url: string, name: string): Promise<void> {

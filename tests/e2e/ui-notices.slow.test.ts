@@ -4,6 +4,8 @@ import { connect } from '#sdk/index.ts';
 import { accessibilityViolations, sidewaysOverflow } from '#tests/support/browser.ts';
 import { startWebhook } from '#tests/support/notice-receivers.ts';
 
+import { checkView } from './check-view.ts';
+import { button, field } from './form-steps.ts';
 import { describeRealGridUi } from './real-grid-ui.ts';
 
 describeRealGridUi('notices', (ui) => {
@@ -49,6 +51,30 @@ describeRealGridUi('notices', (ui) => {
     expect(await accessibilityViolations(page)).toEqual([]);
     await page.setViewportSize({ width: 390, height: 800 });
     expect(await sidewaysOverflow(page)).toBe(0);
+  });
+
+  it('keeps the target and the pool that another admin adds while a tenant’s form is open', async () => {
+    const { client } = ui.grid;
+    const { host } = await startWebhook((response) => response.end());
+    for (const name of ['lab', 'office']) await client.createPool({ name });
+    const notify = ['/kept', '/old'].map((path) => ({ to: `http://${host}${path}`, on: 'failure' as const }));
+    const [kept] = (await client.setTenant('sales', { allowHosts: [host], pools: ['lab'], notify })).notify ?? [];
+    const page = await ui.open('/settings?tab=tenants');
+    await button(page, 'Edit sales').click();
+    await page.getByLabel('Keep sending notices').last().uncheck();
+    await page.reload();
+    await button(page, 'Edit sales').click();
+    const boxes = page.getByLabel('Keep sending notices');
+    await expect.poll(() => Promise.all([boxes.first().isChecked(), boxes.last().isChecked()])).toEqual([true, false]);
+    await field(page, 'Notify').fill(`http://${host}/mine`);
+    await field(page, 'Pools').fill('');
+    await checkView(page, 'tenant-targets');
+    const change = { notify: { add: [`http://${host}/theirs`], remove: [] }, pools: { add: ['office'], remove: [] } };
+    const theirs = (await client.setTenant('sales', change)).notify?.at(-1);
+    await button(page, 'Save').click();
+    await page.getByRole('dialog').waitFor({ state: 'hidden' });
+    const saved = (await client.tenants()).find(({ name }) => name === 'sales');
+    expect(saved).toMatchObject({ pools: ['office'], notify: [kept, theirs, { to: host, on: 'failure' }] });
   });
 
   it('cancels a pipeline without failing or starting its later steps', async () => {

@@ -2,7 +2,7 @@ import { createHmac } from 'node:crypto';
 import { isIP } from 'node:net';
 
 import type { Services } from '#actors/services.ts';
-import { MAX_TARGETS, type NoticeTarget } from '#contract/api/notices.ts';
+import type { NoticeTarget } from '#contract/api/notices.ts';
 import { canonicalPattern, scopeFor } from '#contract/jobs/host-pattern.ts';
 import { isVisibleTo } from '#contract/jobs/private-job.ts';
 import { GridError } from '#runtime/errors.ts';
@@ -10,7 +10,7 @@ import { decrypt, deriveKey, encrypt } from '#runtime/identity/encryption.ts';
 import { isLoopback } from '#runtime/listen-url.ts';
 import { isWithin, scopeOf } from '#runtime/net/address-scope.ts';
 import { bare, type Endpoint } from '#runtime/net/route.ts';
-import type { StoredTarget } from '#store/notices.ts';
+import { limitedTargets, type StoredTarget } from '#store/notices.ts';
 import type { ScheduleStep } from '#store/schedules/schedules.ts';
 
 /** Checks the targets of notices, and encrypts their URLs with a key of the tenant. The vault holds that key, so a rotation rewrites no target. */
@@ -81,8 +81,7 @@ export async function storeTargets(
       stored.push({ to: url.host, on, digest, ciphertext: encrypt(key, url.href, url.host).toString('base64') });
     }
   }
-  if (stored.length > MAX_TARGETS) throw new GridError('CONFLICT', `at most ${MAX_TARGETS} notice targets are allowed`, { path: 'notify' });
-  return stored;
+  return limitedTargets(stored);
 }
 
 /** The URL of a webhook. @throws GridError CONFLICT */

@@ -1,7 +1,8 @@
 import { ASK, SLOW_ASK } from '#actors/ask-deadlines.ts';
 import type { DevicesRef } from '#actors/device/devices.protocol.ts';
-import { type DeletedPool, type DeviceChange, type PoolChange, type PoolSummary, PoolTenants } from '#contract/api/pools.ts';
-import { MAX_POOLS, PoolNames } from '#contract/pools/pool-names.ts';
+import type { DeletedPool, DeviceChange, PoolChange, PoolSummary } from '#contract/api/pools.ts';
+import { listAfter } from '#contract/list-change.ts';
+import { MAX_POOLS } from '#contract/pools/pool-names.ts';
 import type { Clock } from '#runtime/actor/host.ts';
 import { GridError } from '#runtime/errors.ts';
 import type { SettingsChange } from '#store/pools.ts';
@@ -9,7 +10,6 @@ import type { DeviceRow } from '#store/rows.ts';
 import type { Store } from '#store/store.ts';
 import type { TenantChange, TenantPolicy } from '#store/tenant-policy.ts';
 
-import { changedList } from '../changed-list.ts';
 import { poolSummaries } from './pool-summaries.ts';
 import { noSuchPool, requireNoFormerMembers, requirePools } from './require-pools.ts';
 
@@ -52,7 +52,6 @@ export class PoolService {
   }
 
   async change(name: string, change: PoolChange): Promise<PoolSummary> {
-    changedList('tenants', PoolTenants, (await this.#find(name)).tenants, change.tenants);
     if (await this.#args.store.changePool(name, change)) await this.#apply();
     return this.#find(name);
   }
@@ -77,7 +76,7 @@ export class PoolService {
   async remove(name: string, ids: readonly string[]): Promise<PoolSummary | null> {
     const rows = await this.#rowsOf(ids);
     if (!rows.some(({ pools }) => pools?.includes(name))) await this.#find(name);
-    await this.#changeDevices(ids, { pools: { add: [], remove: [name] } });
+    await this.#changeDevices(ids, { pools: { add: [], remove: [name], mayEmpty: true } });
     return (await this.list(null)).find((pool) => pool.name === name) ?? null;
   }
 
@@ -98,7 +97,7 @@ export class PoolService {
       const problem = row?.state === 'revoked' ? 'is revoked' : `runs ${os}`;
       throw new GridError('CONFLICT', `${id} ${problem}, so it cannot build environments`, { fix: 'choose an enrolled Linux device' });
     }
-    await requirePools(this.#args.store, changedList('pools', PoolNames, row?.pools, change.pools), row?.pools);
+    await requirePools(this.#args.store, listAfter([], change.pools), row?.pools);
     await this.#changeDevices([id], change);
   }
 

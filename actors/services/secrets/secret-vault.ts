@@ -35,16 +35,26 @@ export class SecretVault {
     this.#keys = keys;
   }
 
-  /** @throws GridError CONFLICT if the tenant has too many secrets */
-  async set(secret: Omit<SecretRow, 'ciphertext'>, value: string): Promise<SecretSummary> {
-    const others = (await this.#ofUsers(secret.tenant)).filter(({ name, owner }) => name !== secret.name || owner !== secret.owner);
-    if (others.length >= MAX_TENANT_SECRETS) {
-      throw new GridError('CONFLICT', `a tenant may have at most ${MAX_TENANT_SECRETS} secrets`, {
-        fix: 'delete one with `corpgrid secrets delete`',
-      });
-    }
-    const key = this.#keys.list()[0] ?? (await this.#keys.create());
-    await this.#store.saveSecret({ ...secret, ciphertext: ciphertextOf(secret, value, key) });
+  /**
+   * Replaces the secret of this name and owner. `accessOf` may refuse that, or choose another owner, whose secret is then replaced too.
+   *
+   * @throws GridError CONFLICT if the tenant has too many secrets
+   */
+  async set(
+    given: Omit<SecretRow, 'ciphertext' | 'shared'>,
+    value: string,
+    accessOf: (stored: readonly SecretRow[]) => { readonly owner?: string | undefined; readonly shared: boolean },
+  ): Promise<SecretSummary> {
+    const ciphertext = ciphertextOf(given, value, this.#keys.list()[0] ?? (await this.#keys.create()));
+    let secret = { ...given, shared: false };
+    await this.#store.changeSecrets(given.tenant, (stored) => {
+      const { owner = given.owner, shared } = accessOf(stored);
+      secret = { ...given, owner, shared };
+      const others = stored.filter((row) => row.name !== given.name || (row.owner !== given.owner && row.owner !== owner));
+      if (others.filter(isOfUser).length < MAX_TENANT_SECRETS) return [...others, { ...secret, ciphertext }];
+      const fix = 'delete one with `corpgrid secrets delete`';
+      throw new GridError('CONFLICT', `a tenant may have at most ${MAX_TENANT_SECRETS} secrets`, { fix });
+    });
     return { ...secret, readable: true };
   }
 
@@ -91,8 +101,9 @@ export class SecretVault {
     if (row === undefined) {
       const key = this.#keys.list()[0] ?? (await this.#keys.create());
       const ciphertext = ciphertextOf({ tenant, name }, randomBytes(32).toString('base64'), key);
+      const made = { tenant, name, owner: '', shared: true, ciphertext, updatedAt, updatedBy: 'the grid' };
       // Another request may be first.
-      await this.#store.saveSecret({ tenant, name, owner: '', shared: true, ciphertext, updatedAt, updatedBy: 'the grid' }, true);
+      await this.#store.changeSecrets(tenant, (stored) => (stored.some((each) => each.name === name) ? stored : [...stored, made]));
       return this.generated(tenant, name, updatedAt);
     }
     const value = valueOf(row, this.#keys.list());
@@ -104,14 +115,12 @@ export class SecretVault {
 
   /** Deletes a generated secret. Also deletes the tenant's generated keys that cannot be decrypted. */
   async discardGenerated(tenant: string, name: string): Promise<void> {
-    for (const row of await this.#store.listSecrets(tenant)) {
-      const isLost = row.name.startsWith(GENERATED) && valueOf(row, this.#keys.list()) === null;
-      if (row.name === name || isLost) await this.#store.deleteSecret(row);
-    }
+    const isLost = (row: SecretRow): boolean => !isOfUser(row) && valueOf(row, this.#keys.list()) === null;
+    await this.#store.changeSecrets(tenant, (stored) => stored.filter((row) => row.name !== name && !isLost(row)));
   }
 
   async #ofUsers(tenant: string | null): Promise<SecretRow[]> {
-    return (await this.#store.listSecrets(tenant)).filter(({ name }) => !name.startsWith(GENERATED));
+    return (await this.#store.listSecrets(tenant)).filter(isOfUser);
   }
 
   /** Encrypts with the first key what only a later key decrypts. Returns the number of those secrets, and of those that no key decrypts. */
@@ -123,7 +132,11 @@ export class SecretVault {
       const value = valueOf(row, keys);
       if (value === null || first === undefined) counts.unreadable += 1;
       else if (valueOf(row, [first]) === null) {
-        await this.#store.reencryptSecret(row, ciphertextOf(row, value, first));
+        const ciphertext = ciphertextOf(row, value, first);
+        // A secret that was set or deleted meanwhile stays so.
+        await this.#store.changeSecrets(row.tenant, (stored) =>
+          stored.map((each) => (each.ciphertext === row.ciphertext ? { ...each, ciphertext } : each)),
+        );
         counts.reencrypted += 1;
       }
     }
@@ -132,6 +145,8 @@ export class SecretVault {
 }
 
 type Named = Pick<SecretRow, 'tenant' | 'name'>;
+
+const isOfUser = ({ name }: Named): boolean => !name.startsWith(GENERATED);
 
 function contextOf({ tenant, name }: Named): string {
   return JSON.stringify([tenant, name]);

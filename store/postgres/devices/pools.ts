@@ -1,12 +1,15 @@
 import { sql } from 'kysely';
 
 import type { MachineLimits } from '#contract/agent/machine-limits.ts';
-import { listAfter, type ListChange } from '#contract/list-change.ts';
+import { PoolTenants } from '#contract/api/pools.ts';
+import type { ListChange } from '#contract/list-change.ts';
+import { PoolNames } from '#contract/pools/pool-names.ts';
 import { type PoolRules, sortedNames } from '#contract/pools/pool-rules.ts';
 import type { PoolSettings } from '#contract/pools/pool-settings.ts';
 import { settingsAfter } from '#contract/setting.ts';
 
-import { type Autoscaler, FIRST_STAMP, keepRestriction, type PoolMethods, poolsField } from '../../pools.ts';
+import { type Autoscaler, FIRST_STAMP, type PoolMethods, poolsField } from '../../pools.ts';
+import { changedList } from '../../rules/edits.ts';
 import { storableText } from '../../rules/storable-text.ts';
 import { type Database, inTransaction, type Tx } from '../transaction.ts';
 
@@ -55,8 +58,7 @@ async function renewStamp(tx: Tx): Promise<void> {
 export async function bindTenant(tx: Tx, tenant: string, change: ListChange): Promise<void> {
   await renewStamp(tx);
   const { rows } = await sql<{ pools: string[] }>`delete from pool_bindings where tenant = ${tenant} returning pools`.execute(tx);
-  const pools = listAfter(rows[0]?.pools, change);
-  keepRestriction('pools', pools, change);
+  const pools = changedList('pools', PoolNames, rows[0]?.pools, change);
   if (pools.length > 0) tx.send(sql`insert into pool_bindings (tenant, pools) values (${tenant}, ${namesColumn(pools)}::jsonb)`);
 }
 
@@ -106,7 +108,7 @@ export function poolMethods(db: Database): PoolMethods {
         const merged = (before: object | null, change: object) =>
           sql`nullif(${JSON.stringify(settingsAfter(before ?? {}, change))}::jsonb, '{}')`;
         tx.send(sql`
-          update pools set tenants = ${namesColumn(listAfter(old.tenants, tenants)) ?? '[]'}::jsonb,
+          update pools set tenants = ${namesColumn(changedList('tenants', PoolTenants, old.tenants, tenants)) ?? '[]'}::jsonb,
             limits = ${merged(old.limits, limits)}, settings = ${merged(old.settings, settings)}
           where name = ${name}
         `);
@@ -120,7 +122,7 @@ export function poolMethods(db: Database): PoolMethods {
           select id, pools from devices where id = any(${ids}::text[]) order by id for no key update
         `.execute(tx);
         const name = change.name === undefined ? null : storableText(change.name);
-        const pools = rows.map((row) => namesColumn(listAfter(row.pools ?? [], change.pools)));
+        const pools = rows.map((row) => namesColumn(changedList('pools', PoolNames, row.pools ?? [], change.pools)));
         await sql`
           update devices d
           set name = coalesce(${name}::text, d.name), trusted = coalesce(${change.trusted ?? null}::boolean, d.trusted), pools = c.pools::jsonb,

@@ -125,7 +125,9 @@ export async function poolsGrid(seed: number, durationMs: (random: number, spec:
     await store.enrol(id, { id, name: id, publicKey: own.publicKey }, 1);
   }
   for (const tenant of TENANTS)
-    await testVault(store).set({ tenant, name: SECRET, owner: 'admin', shared: true, updatedAt: 0, updatedBy: 'admin' }, 'a secret value');
+    await testVault(store).set({ tenant, name: SECRET, owner: 'admin', updatedAt: 0, updatedBy: 'admin' }, 'a secret value', () => ({
+      shared: true,
+    }));
   for (const address of ADDRESSES) startCoordinator(address);
   for (const agent of agents) agent.start();
   await host.advance(3_000);

@@ -3,6 +3,7 @@ import { usesCountedResources } from '#contract/jobs/requirements.ts';
 import { policyOf } from '#contract/jobs/spec/job-policy.ts';
 import { fenceText } from '#contract/primitives.ts';
 import { settingsAfter } from '#contract/setting.ts';
+import { nameInUse } from '#store/rules/edits.ts';
 import type { JobLimitMethods } from '#store/rules/job-limits.ts';
 import type { JobRow } from '#store/rows.ts';
 import { type LimitedJob, Quotas, STOPPED_STATES, STOPPING_MS, type TenantLimits } from '#store/rules/quota.ts';
@@ -95,10 +96,11 @@ export function jobLimitMethods(connection: Connection, tables: Tables): JobLimi
       }),
     countedResources: () =>
       connection.read('countedResources', () => new Map([...tables.countedResources].sort(([a], [b]) => (a < b ? -1 : 1)))),
-    setCountedResource: (name, count) =>
+    setCountedResource: (name, count, create) =>
       connection.transaction('setCountedResource', async (tx) => {
         await tx.statement();
         await tx.lock('resource', ['all'], 'no key update');
+        if (create && tables.countedResources.has(name)) throw nameInUse(`resource ${name}`);
         if (count === null) tx.remove(tables.countedResources, name);
         else tx.put(tables.countedResources, name, count);
       }),

@@ -1,8 +1,11 @@
-import { listAfter, type ListChange } from '#contract/list-change.ts';
+import { PoolTenants } from '#contract/api/pools.ts';
+import type { ListChange } from '#contract/list-change.ts';
+import { PoolNames } from '#contract/pools/pool-names.ts';
 import { type PoolRules, sortedNames } from '#contract/pools/pool-rules.ts';
 import { settingsAfter } from '#contract/setting.ts';
 
-import { keepRestriction, type PoolMethods, poolsField } from '#store/pools.ts';
+import { type PoolMethods, poolsField } from '#store/pools.ts';
+import { changedList } from '#store/rules/edits.ts';
 import { storableText } from '#store/rules/storable-text.ts';
 import type { MemoryDevice, Tables } from './tables.ts';
 import type { Connection, Transaction } from './transaction.ts';
@@ -16,8 +19,7 @@ async function renewStamp(tx: Transaction, tables: Tables): Promise<void> {
 
 export async function bindTenant(tx: Transaction, tables: Tables, tenant: string, change: ListChange): Promise<void> {
   await renewStamp(tx, tables);
-  const names = listAfter(tables.poolBindings.get(tenant), change);
-  keepRestriction('pools', names, change);
+  const names = changedList('pools', PoolNames, tables.poolBindings.get(tenant), change);
   if (names.length > 0) tx.put(tables.poolBindings, tenant, sortedNames(names));
   else if (tables.poolBindings.has(tenant)) tx.remove(tables.poolBindings, tenant);
 }
@@ -74,7 +76,7 @@ export function poolMethods(connection: Connection, tables: Tables): PoolMethods
       }),
     changePool: (name, { tenants, limits = {}, ...settings }) =>
       stamped('changePool', (tx) => {
-        if (pools.has(name)) tx.put(pools, name, sortedNames(listAfter(pools.get(name), tenants)));
+        if (pools.has(name)) tx.put(pools, name, sortedNames(changedList('tenants', PoolTenants, pools.get(name), tenants)));
         return changeIn(tx, poolLimits, name, limits) && changeIn(tx, poolSettings, name, settings);
       }),
     deletePool: (name) =>
@@ -93,7 +95,13 @@ export function poolMethods(connection: Connection, tables: Tables): PoolMethods
           const { pools: before = [], builder: wasBuilder, ...row } = device.row;
           const { name = row.name, trusted = row.trusted, builder = wasBuilder } = change;
           tx.set<MemoryDevice>(device, {
-            row: { ...row, name: storableText(name), trusted, ...(builder && { builder }), ...poolsField(listAfter(before, change.pools)) },
+            row: {
+              ...row,
+              name: storableText(name),
+              trusted,
+              ...(builder && { builder }),
+              ...poolsField(changedList('pools', PoolNames, before, change.pools)),
+            },
           });
         }
       }),

@@ -16,6 +16,6 @@ export function edited<T extends object>(before: NoInfer<T>, after: T): Edited<T
 }
 
 function listEdit(before: string[], after: string[]): ListChange {
-  if (after.length === 0) return [];
-  return { add: after.filter((item) => !before.includes(item)), remove: before.filter((item) => !after.includes(item)) };
+  const remove = before.filter((item) => !after.includes(item));
+  return { add: after.filter((item) => !before.includes(item)), remove, ...(after.length === 0 && { mayEmpty: true }) };
 }

@@ -17,6 +17,7 @@
 
   let name = $state(untrack(() => tenant?.name ?? ''));
   let fields: SettingFields<typeof TENANT_SETTINGS>;
+  const targets = $state(untrack(() => (tenant?.notify ?? []).map((target) => ({ ...target, isKept: true }))));
   let notify = $state('');
   let onlyFailures = $state(true);
 
@@ -30,8 +31,9 @@
   async function save(): Promise<void> {
     const change = fields.change();
     if (tenant === null) checkNewName(name.trim());
-    const targets = notify.match(/\S+/g)?.flatMap((to) => (to === 'none' ? [] : { to, on: onlyFailures ? ('failure' as const) : ('end' as const) }));
-    await http.setTenant(name.trim(), { ...change, notify: targets, ...(tenant === null && { create: true }) });
+    const add = (notify.match(/\S+/g) ?? []).map((to) => ({ to, on: onlyFailures ? ('failure' as const) : ('end' as const) }));
+    const remove = targets.flatMap(({ id, isKept }) => (isKept ? [] : id));
+    await http.setTenant(name.trim(), { ...change, ...(add.length + remove.length > 0 && { notify: { add, remove } }), ...(tenant === null && { create: true }) });
     onsaved();
     onclose();
   }
@@ -40,6 +42,10 @@
 <Form submit={tenant ? 'Save' : 'Create the tenant'} onsubmit={save} oncancel={onclose}>
   {#if tenant === null}<TextField label="Name" name="name" hint="A tenant cannot be renamed or deleted." required maxlength={63} bind:value={name} />{/if}
   <SettingFields bind:this={fields} settings={TENANT_SETTINGS} values={tenant ?? { weight: 1 }} />
-  <TextField label="Notify" name="notify" rows={1} placeholder={targetsText(tenant?.notify) || 'e.g. mailto:ops@example.com'} hint="Webhook URLs and mailto: addresses for all its jobs, one per line, or none. Empty keeps the present ones." bind:value={notify} />
+  {#each targets as target}
+    <!-- Only the host of a webhook is shown, and a draft finds a checkbox by its label. -->
+    <CheckField label="Keep sending notices to {targetsText([target])}{target.to.startsWith('mailto:') ? '' : `, webhook ${target.id.slice(0, 6)}`}" bind:checked={target.isKept} />
+  {/each}
+  <TextField label="Notify" name="notify" rows={1} placeholder="e.g. mailto:ops@example.com" hint="Adds webhook URLs and mailto: addresses for all its jobs, one per line." bind:value={notify} />
   {#if notify.trim() !== ''}<CheckField label="Report only failures" bind:checked={onlyFailures} />{/if}
 </Form>

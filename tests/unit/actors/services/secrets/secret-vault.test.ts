@@ -27,28 +27,35 @@ describe('secrets', () => {
   it('cannot be read with the database alone, or under another tenant', async () => {
     const { store, open } = grid();
     const vault = await open();
-    await vault.set(SECRET, 'hunter2');
+    await vault.set(SECRET, 'hunter2', () => SECRET);
     expect(await vault.read({ tenant: 'art', name: 'ann' }, ['TOKEN'])).toEqual([['TOKEN', 'hunter2']]);
     const other = await open();
     expect(await other.list(null)).toEqual([{ ...SECRET, readable: false }]);
     await expect(other.read({ tenant: 'art', name: 'ann' }, ['TOKEN'])).rejects.toMatchObject({ code: 'CONFLICT' });
     await expect(vault.read({ tenant: 'physics', name: 'ann' }, ['TOKEN'])).rejects.toMatchObject({ code: 'NOT_FOUND' });
-    for (const row of await store.listSecrets(null)) await store.saveSecret({ ...row, tenant: 'physics' });
+    const rows = await store.listSecrets(null);
+    await store.changeSecrets('physics', () => rows);
     await expect(vault.read({ tenant: 'physics', name: 'ann' }, ['TOKEN'])).rejects.toMatchObject({ code: 'CONFLICT' });
   });
 
   it('of a person come before shared ones, and those of colleagues are not usable', async () => {
     const vault = await grid().open();
-    await vault.set({ ...SECRET, name: 's3:data', owner: 'bob', shared: true }, 'shared');
-    await vault.set({ ...SECRET, name: 's3:*' }, 'of ann');
+    await vault.set({ ...SECRET, name: 's3:data', owner: 'bob' }, 'shared', () => ({ shared: true }));
+    await vault.set({ ...SECRET, name: 's3:*' }, 'of ann', () => SECRET);
     const usable = async (name: string) => (await vault.usableBy({ tenant: 'art', name })).map((row) => row.name);
     expect([await usable('ann (web UI)'), await usable('cy')]).toEqual([['s3:*', 's3:data'], ['s3:data']]);
+  });
+
+  it('are generated once for simultaneous requests', async () => {
+    const vault = await grid().open({ given: OLD });
+    const [first, second] = await Promise.all([1, 2].map(() => vault.generated('art', 'notices:urls', 1)));
+    expect([first, await vault.generated('art', 'notices:urls', 2)]).toEqual([second, second]);
   });
 
   it('move from the key file to a given key, and from that to the next', async () => {
     const { open } = grid();
     const dataFolder = await temporaryFolder('data');
-    await (await open({ dataFolder })).set(SECRET, 'hunter2');
+    await (await open({ dataFolder })).set(SECRET, 'hunter2', () => SECRET);
     await open({ dataFolder, given: OLD });
     await open({ given: `${NEW},${OLD}` });
     expect(await (await open({ given: NEW })).read({ tenant: 'art', name: 'ann' }, ['TOKEN'])).toEqual([['TOKEN', 'hunter2']]);
@@ -58,6 +65,6 @@ describe('secrets', () => {
   it('get neither a short key nor one that other coordinators lack', async () => {
     const { open } = grid();
     await expect(open({ given: 'short' })).rejects.toMatchObject({ path: 'CORPGRID_SECRETS_KEY' });
-    await expect((await open({ hasPeers: async () => true })).set(SECRET, 'hunter2')).rejects.toThrow('several coordinators');
+    await expect((await open({ hasPeers: async () => true })).set(SECRET, 'hunter2', () => SECRET)).rejects.toThrow('several coordinators');
   });
 });
