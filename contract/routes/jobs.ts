@@ -428,7 +428,7 @@ export const JOB_ROUTES = {
     params: ByJob,
     query: TableQuery,
     response: ResultTable,
-    description: 'With `format=csv` the response is a CSV file. `limit` is the most rows.',
+    description: 'With `format=csv` the response is a CSV file. `limit` is the most rows, and does not change the columns.',
   },
   'GET /api/jobs/:id/pipeline': {
     id: 'getPipeline',

@@ -196,16 +196,16 @@ function printedTable(text: string): { table: string; fields: ReadonlyMap<string
   const header = all[at] ?? '';
   // `lr=1,25` is a row if the header has two cells.
   const isRow = (line: string, n: number): boolean => n > at && !/[:=,;] /.test(line) && cellsOf(line).length === cellsOf(header).length;
-  const labelled = all.filter((line, n) => hasLabel(line) && !isRow(line, n));
+  const beside = all.filter((line, n) => n !== at && !isRow(line, n));
   const rows = all.filter((line, n) => n > at && (!hasLabel(line) || isRow(line, n)));
   // A line with a label could be a part of a quoted cell.
-  const hasOpenQuote = labelled.length > 0 && all.some((line) => line.split('"').length % 2 === 0);
+  const hasOpenQuote = beside.some(hasLabel) && all.some((line) => line.split('"').length % 2 === 0);
   const { length } = cellsOf(header);
   const hasRow = (test: (cell: string) => boolean): boolean => rows.map(cellsOf).some((row) => row.length === length && row.some(test));
   const startsTable = all.slice(0, at).every(hasLabel) ? hasRow(Boolean) : !cellsOf(header).some(isQuantity) && hasRow(isQuantity);
   if (length < 2 || !startsTable || hasOpenQuote) return { table: text, fields: new Map() };
   const mayRepeat = !cellsOf(header).some(isQuantity) && hasRow(isQuantity);
-  const fields = labelledFields(labelled);
+  const fields = labelledFields(beside);
   // A last number that a message separates from the rows is no cut row.
   const [message = '', last = ''] = rows.filter((row) => row.trim() !== '').slice(-2);
   if (isQuantity(last.trim()) && isSentence(cellsOf(message)) && cellsOf(last).length === 1)

@@ -59,7 +59,7 @@ export interface TableOptions {
   readonly hasEnded: boolean;
   /** Quotes the stderr of a shard without output files. */
   readonly stderrOf?: (shard: number) => Promise<string>;
-  /** The most rows. */
+  /** The most rows. All shards are still read, because they determine the columns. */
   readonly limit?: number | undefined;
 }
 
@@ -106,10 +106,7 @@ export class TableBuilder {
   ): Promise<TableBuilder> {
     const table = new TableBuilder(options, reads);
     try {
-      for await (const reports of pages()) {
-        await table.#add(reports);
-        if (!table.complete) break;
-      }
+      for await (const reports of pages()) await table.#add(reports);
     } catch (error) {
       table.close();
       throw error;
@@ -163,7 +160,7 @@ export class TableBuilder {
         return { report, records: [], losses: [error.message] };
       }
     };
-    for (let from = 0; from < reports.length && this.complete; from += PARALLEL_READS) {
+    for (let from = 0; from < reports.length; from += PARALLEL_READS) {
       const some = reports.slice(from, from + PARALLEL_READS);
       for (const result of await mapBounded(some, PARALLEL_READS, read)) this.#addShard(result);
     }
@@ -180,11 +177,12 @@ export class TableBuilder {
     for (const name of parameters.keys()) this.#parameters.add(name);
     const damagedBefore = this.damaged;
     for (const record of records.length === 0 ? [new Map<string, string>()] : records) {
-      if (this.rows === this.#options.limit) return void (this.complete = false);
       const damage = record.get(DAMAGE_FIELD);
       const fields = [...record].filter(([name]) => name !== DAMAGE_FIELD);
       if (damage !== undefined || (records.length === 0 && losses.length > 0)) this.damaged += 1;
       for (const [name, value] of fields) this.#fields.set(name, this.#fields.get(name) !== false && parameters.get(name) === value);
+      if (this.rows === this.#options.limit) this.complete = false;
+      if (!this.complete) continue;
       const line = `${JSON.stringify([outcome, [...parameters], fields, [damage, error].filter(Boolean).join('; ') || null] satisfies Row)}\n`;
       const bytes = Buffer.from(line);
       this.#isAscii &&= bytes.length === line.length;

@@ -92,8 +92,8 @@ export function jobRoutes({ call, open }: RouteCalls) {
     sessionChanges: (id: string) => call('GET /api/jobs/:id/changes', { params: { id } }),
     sessionPart: (id: string, index: number, signal?: AbortSignal, range?: string, headers: ApiRequest['headers'] = {}) =>
       open('GET /api/jobs/:id/changes/:index', { params: { id, index }, signal, range, headers }),
-    /** The parameters, outcomes and results of the first shards. */
-    table: (id: string, limit: number) => call('GET /api/jobs/:id/table', { params: { id }, query: { limit } }),
+    /** The first rows of the table. */
+    table: (id: string, limit: number) => call('GET /api/jobs/:id/table', { params: { id }, query: { limit }, isSlow: true }),
     /** The table of all shards: a `ResultTable`, or a CSV file. */
     openTable: (id: string, format: 'json' | 'csv', signal?: AbortSignal) =>
       open('GET /api/jobs/:id/table', { params: { id }, query: { format }, signal, isSlow: true }),

@@ -19,6 +19,8 @@ describe('the records of a result', () => {
     ['loss: 2.5\nloss: 0.01, time: 3s\n', [{ loss: '0.01', result: 'loss: 2.5\nloss: 0.01, time: 3s' }]],
     ['acc: 0.1\nacc: 0.9 (best)\nbest acc: none\n', [{ acc: '0.9', result: 'acc: 0.1\nacc: 0.9 (best)\nbest acc: none' }]],
     ['loss: 0.5\nloss: None\n', [{ loss: '', result: 'loss: 0.5\nloss: None' }]],
+    ['accuracy: 0.1\nn,loss\n1,2\naccuracy: 0.9 (best)\n', [{ n: '1', loss: '2', accuracy: '0.9' }]],
+    ['n,loss\n1,2\naccuracy: 0.1\n[test] accuracy: 0.9\n', [{ n: '1', loss: '2', accuracy: '0.9' }]],
     ['result: 0.1\n42\n', [{ result: '0.1', result_2: '42' }]],
     ['name,city,age\nAl,Rome,3\nBo,Paris\n', [{ name: 'Al', city: 'Rome', age: '3' }, { '\0': 'the result: row 2 has 2 of 3 columns' }]],
     ['n,loss,acc\n2,0.5\n', [{ '\0': 'the result: row 1 has 2 of 3 columns' }]],
@@ -288,6 +290,17 @@ describe('the table of a job', () => {
   it('leaves out a result whose rows would repeat too much', async () => {
     const { records } = await tableOf([[{ long: 'x'.repeat(100_000) }, '1\n'.repeat(1_000)]]);
     expect(records).toMatchObject([{ error: expect.stringContaining('more than 32 MiB') }]);
+  });
+
+  it.each([
+    ['{"a": 1}', '{"b": 2}'],
+    ['n,a\n1,2', 'n,b\n1,2'],
+    ['1,2\n3,4', 'n,loss\n1,2'],
+    ['Fold 1: 0.9', 'Fold 2: 0.8'],
+  ])('starts like the whole table if a limit cuts it before a shard that changes the columns of %j', async (first, last) => {
+    const shards = [first, ...Array.from({ length: 20 }, () => '5'), last].map((text): Shard => [{}, text]);
+    const { json } = await tableOf(shards);
+    expect((await tableOf(shards, 1)).json).toEqual({ ...json, complete: false, rows: json.rows.slice(0, 1) });
   });
 
   it('has all rows of a long table, or says that a limit cut it', async () => {

@@ -35,6 +35,8 @@
   const { http } = useSession();
   const TABS = [{ value: 'pictures', text: 'Pictures' }, { value: 'files', text: 'Files' }, { value: 'table', text: 'Table' }] as const;
   type View = (typeof TABS)[number]['value'];
+  /** For a table the coordinator reads every result, so a job with more shards opens it only on request. */
+  const MAX_TABLE_SHARDS = 20_000;
   const PAGE_SIZES = { pictures: 24, files: 20, table: 0 };
   const BROWSED_SHARDS = 5_000;
   const query = useQuery({ results: param.oneOf(['', 'pictures', 'files', 'table'], ''), tab: param.text(), match: param.text() });
@@ -79,7 +81,7 @@
   function defaultView(): View {
     const outputs = index.outputs.filter(({ path }) => path !== null);
     if (outputs.length > 1 && outputs.some(({ isPicture }) => isPicture)) return 'pictures';
-    if (isEmpty || summary.shards === 1 || summary.hasMerge) return 'files';
+    if (isEmpty || summary.shards === 1 || summary.hasMerge || summary.shards > MAX_TABLE_SHARDS) return 'files';
     const isSweep = description?.shards.per !== 'file' && description?.shards.per !== 'input';
     // The table of such a job has only its standard output.
     if (summary.hasChanges && outputs.length > 0) return isSweep && outputs.length < index.outputs.length ? 'table' : 'files';

@@ -27,8 +27,6 @@
     filesHref?: string | undefined;
   }
   const { summary, selected, onchoose, filesHref }: Props = $props();
-  /** The coordinator reads a result for each row, so the table opens with few, and then loads more. */
-  const FIRST_ROWS = 100;
   const DEFAULT_ROWS = 1_000;
   const MAX_ROWS = 20_000;
   const PAGE_ROWS = 50;
@@ -38,7 +36,7 @@
   const query = useQuery({ sort: param.text(), desc: param.flag(), match: param.text() });
   const { sort, desc, match: find } = $derived(query.current);
 
-  let limit = $state(FIRST_ROWS);
+  let limit = $state(DEFAULT_ROWS);
   $effect.pre(() => {
     if (sort !== '' || desc || find !== '') limit = MAX_ROWS;
   });
@@ -46,9 +44,6 @@
     () => `${limit} ${summary.state === 'running' ? Math.floor(now.current / REFRESH_MS) : summary.state}`,
     () => http.table(summary.id, limit),
   );
-  $effect(() => {
-    if (table.value?.complete === false && limit === FIRST_ROWS) limit = DEFAULT_ROWS;
-  });
   const all = $derived(table.value?.rows ?? []);
   const columns = $derived(
     (table.value?.columns ?? [])
