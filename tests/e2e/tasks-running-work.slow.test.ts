@@ -205,7 +205,7 @@ describeRealGridUi('tasks with running work', (ui) => {
     const { environment } = await job.setPriority(9);
     expect((await ui.grid.client.job(environment?.build ?? '')).priority).toBe(9);
     await page.goto(`${ui.grid.url}/overview`);
-    await page.getByRole('region', { name: 'Needs attention' }).locator('code', { hasText: 'corpgrid builders add' }).first().waitFor();
+    await page.getByRole('region', { name: 'Needs attention' }).getByText('“Build environments” under “Edit”').first().waitFor();
     expect(await page.getByRole('main').innerText()).not.toContain('`');
     await page.keyboard.press('Control+k');
     await page.getByRole('dialog').getByRole('combobox').fill('builder');

@@ -16,6 +16,10 @@ it.each([
   ['is trusted (corpgrid devices set DEVICE --trusted on)', 'is trusted (“Trust this device” under “Edit” on the device’s page)'],
   ['`--power any` allows battery; a lower --memory helps', '“Power” set to `any` allows battery; a lower “Memory per shard” helps'],
   ['`corpgrid retry 1a2b --failed` runs it again', '“Retry failed shards” runs it again'],
+  [
+    'continue it with `corpgrid resume ID`; `corpgrid jobs` lists it',
+    'continue it with “Resume” on the job’s page; the Jobs page lists it',
+  ],
 ])('names the page and the field for %s', (advice, shown) => {
   expect(inUiWords(advice)).toBe(shown);
 });
