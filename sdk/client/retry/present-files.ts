@@ -20,14 +20,15 @@ import { packBundles } from '../pack/pack-bundles.ts';
 import { packTimes } from '../pack/pack-times.ts';
 import { type PackedObject, wholeFileSetOf } from '../pack/packed-object.ts';
 import { Packing, type PackOptions } from '../pack/packing.ts';
+import { RepeatedTable } from '../pack/repeated-table.ts';
 import { listShardFolders } from '../pack/shard-folders.ts';
+import { TimeOrder } from '../pack/time-order.ts';
 import { isFolder } from '../pack/walk-files.ts';
 import { namedFiles } from '../pack/workdir/named-files.ts';
 import { findWritten } from '../pack/written-paths.ts';
 import { isResultsFolder } from '../results/is-results-folder.ts';
 import { fileRowsOf } from '../results/job-inputs.ts';
 import { appliedOf } from '../sessions/applied-record.ts';
-import { RetryTable } from './retry-table.ts';
 
 /**
  * Packs the files of an earlier job again, as they are now. The grid knows the path of each file in a shard's working directory, and that
@@ -112,7 +113,8 @@ export async function packPresentFiles(client: GridClient, job: JobSummary, file
     for (const bundle of await packBundles(packing, { ...file, inputs: work.inputs }, [...items, ...keptItems]))
       packed.push(await withEntries(bundle, packing));
     const hasAllShards = shardFiles.length > 0 && items.length === shardFiles.length;
-    const writer = new RetryTable(packing, { rows, kept: keptRows, table: files.table });
+    if (rows[0]?.timeOrder !== undefined) packing.timeOrder = new TimeOrder(packing.treeFiles, items);
+    const writer = new RepeatedTable(packing, { rows, kept: keptRows, table: files.table });
     const table = hasAllShards ? await packFileTable(packing, items, true, writer) : undefined;
 
     const packedInputs = packed.filter(({ readOnly }) => readOnly === true);

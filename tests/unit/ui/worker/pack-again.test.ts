@@ -105,6 +105,15 @@ it('is the same job if nothing is changed, and keeps the settings that the form 
   await expect(again(first, {}, { source: 'array', array: '1-3' })).rejects.toThrow('{file} is not a placeholder');
 });
 
+it('does not send what the job excludes, as a retry does not', async () => {
+  const job = { shards: { each: 'in/*/*.txt' }, exclude: ['*.raw', 'in/c/'] };
+  const added = { 'a.raw': '1', 'in/c/x.txt': '4', 'in/d/x.txt': '5' };
+  const expected = await packed({ ...PROJECT, ...added }, job);
+  const repeated = await again(await packed(PROJECT, job), added);
+  expect([userBundles(repeated), await inputsOf(repeated)]).toEqual([userBundles(expected), await inputsOf(expected)]);
+  expect(repeated.leftOut).toEqual(['a.raw', 'in/c/x.txt']);
+});
+
 it('gives an added file the parameters of the earlier files', async () => {
   const job = { shards: { ...EACH.shards, grid: { rate: [1, 2] } } };
   const repeated = await again(await packed(PROJECT, job), { 'in/c/x.txt': '4' }, {}, { selection: 'new' });

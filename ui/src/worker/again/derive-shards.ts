@@ -1,11 +1,10 @@
-import { factorBesideFiles } from '#contract/jobs/spec/shard-product.ts';
 import type { ShardTable, TableRow } from '#contract/jobs/shard-table.ts';
 import type { ObjectRef } from '#contract/primitives.ts';
 import { GridError } from '#runtime/errors.ts';
 import { planPacks } from '#sdk/client/pack/file-shards.ts';
 import type { PackedObject } from '#sdk/client/pack/packed-object.ts';
 import type { Packing } from '#sdk/client/pack/packing.ts';
-import { ProductTable } from '#sdk/client/pack/sources/product-table.ts';
+import { RepeatedTable } from '#sdk/client/pack/repeated-table.ts';
 import { TableWriter } from '#sdk/client/pack/table-writer.ts';
 
 import { type FileContents, rowsIn } from './file-contents.ts';
@@ -55,13 +54,8 @@ export class ShardSelector {
     const selected = this.#selectFiles(inputs);
     await packNewFiles(selected, contents);
 
-    // Each file gets the values that the earlier job combined with its files.
-    const sources = earlier?.placeFiles === true ? earlier.sources : undefined;
-    const table = new ProductTable(
-      this.#packing,
-      'input files',
-      sources ? [factorBesideFiles(this.#earlierRows, earlier?.columns ?? [])] : [],
-    );
+    const submitted = earlier?.placeFiles === true ? { table: earlier, rows: this.#earlierRows } : { table: undefined, rows: [] };
+    const table = new RepeatedTable(this.#packing, submitted);
     const packs: PackedObject[] = [];
     const packIndexes = new Map<string, number>();
     const folderOf = (path = ''): string => path.slice(0, path.lastIndexOf('/') + 1);
@@ -84,7 +78,7 @@ export class ShardSelector {
       });
     }
     if (table.count === 0) throw noneSelected(this.#selection);
-    return { ...(await table.finish('file', [], packs)), placeFiles: true, ...(sources && { sources, csv: earlier?.csv }) };
+    return { ...(await table.finish('file', [], packs)), placeFiles: true };
   }
 
   /**

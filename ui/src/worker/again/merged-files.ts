@@ -12,6 +12,7 @@ import type { Entry, FileEntry } from '#runtime/files/file-entry.ts';
 import { globMatcher } from '#runtime/files/glob.ts';
 import { parentsOf } from '#runtime/files/relative-path.ts';
 import { listed } from '#sdk/client/pack/amounts.ts';
+import { excludedBy } from '#sdk/client/pack/excluded.ts';
 import type { Packing } from '#sdk/client/pack/packing.ts';
 import { byPath, REASONS } from '#sdk/client/pack/walk-files.ts';
 import { walkTree } from '#sdk/client/pack/walk-tree.ts';
@@ -134,12 +135,18 @@ export class MergedFiles {
     const tree = await walkTree(packing, packing.folder, { prefix: '', isFiltered: true, isSentOtherwise: () => false, check() {} });
     const unfiltered = new Set([...tree.files.map(({ path }) => path), ...namedFiles(packing.folder, job)]);
     const filtered = new Map(packing.leftOut.splice(0).map((entry) => [entry.path.replace(/\/$/, ''), entry]));
+    const isExcluded = excludedBy(this.#order.spec.fileRoles?.exclude);
     for (const { path: name, file } of dropped) {
       const path = this.placed(name);
+      const hasRole = withRole.includes(path) || name === (csv ?? jsonl);
+      if (isExcluded(path) && !hasRole) {
+        packing.leftOut.push({ path: name, reason: 'is excluded by the earlier job' });
+        continue;
+      }
       if (this.added.has(path)) throw new GridError('BAD_SPEC', `two added files would both be ${path}`, { fix: 'remove one of them' });
       const before = this.#own.get(path) ?? this.shared.before.get(path);
       const getsShard = this.#shardsOf(path).length > 0;
-      const isInput = withRole.includes(path) || name === (csv ?? jsonl) || this.shared.isInInput(path) || job.inputs.includes(name);
+      const isInput = hasRole || this.shared.isInInput(path) || job.inputs.includes(name);
       const reasons = [...parentsOf(name), name].flatMap((part) => filtered.get(part) ?? []);
       const isDownloaded = reasons.some(({ reason }) => reason === REASONS.results) && !each.some((glob) => glob.startsWith('results/'));
       if (before === undefined && !isInput && (isDownloaded || !(getsShard || unfiltered.has(name)))) {

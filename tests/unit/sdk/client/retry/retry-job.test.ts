@@ -74,6 +74,14 @@ describe('retryJob', () => {
     expect((await retry(true, { 'c.raw': '' })).notes).toContain('the present files are the same');
   });
 
+  it('does not take the unchanged inputs of a build tool for changed ones', async () => {
+    const folder = await folderWith({ Makefile: '', 'a.c': 'a', 'b.c': 'b' });
+    const packed = await packIn(folder, { run: 'make {stem}', shards: { each: '*.c' } });
+    expect((await rowsOf(packed))[0]).toHaveProperty('timeOrder');
+    const { notes, changes } = await (await failed(folder, packed))(true);
+    expect([notes, changes.table]).toEqual([expect.stringMatching(/^the present files are the same/), undefined]);
+  });
+
   it('does not report the files of other steps as added', async () => {
     const folder = await folderWith({ 'a.sh': 'a', 'b.sh': 'b' });
     const jobs = { a: { run: 'sh a.sh', outputs: ['x'] }, b: { run: 'sh b.sh', from: ['a'] } };

@@ -1,20 +1,24 @@
-import { isDeepStrictEqual } from 'node:util';
-
 import { combinedRows, type Factor, factorBesideFiles } from '#contract/jobs/spec/shard-product.ts';
 import type { ShardTable, TableRow } from '#contract/jobs/shard-table.ts';
 
-import type { PackedObject } from '../pack/packed-object.ts';
-import type { Packing } from '../pack/packing.ts';
-import { TableWriter } from '../pack/table-writer.ts';
+import type { PackedObject } from './packed-object.ts';
+import type { Packing } from './packing.ts';
+import { TableWriter } from './table-writer.ts';
 
 interface Submitted {
   readonly table: ShardTable | undefined;
   readonly rows: readonly TableRow[];
-  readonly kept: ReadonlySet<TableRow>;
+  readonly kept?: ReadonlySet<TableRow>;
 }
 
-/** The table of a retry. It is given the rows of the present files, and puts those that stay as they were submitted between them. */
-export class RetryTable extends TableWriter {
+const contentsOf = (row: TableRow | undefined): string =>
+  JSON.stringify(Object.fromEntries(Object.entries({ ...row, data: row?.data?.sha256 }).sort(([a], [b]) => (a < b ? -1 : 1))));
+
+/**
+ * The table of a retry or of "Run again". It is given a row for each present file, combines it with the earlier job's other sources, and
+ * puts the rows that stay as they were submitted between them.
+ */
+export class RepeatedTable extends TableWriter {
   isChanged = false;
   readonly #submitted: Submitted;
   readonly #others: Factor;
@@ -28,9 +32,8 @@ export class RetryTable extends TableWriter {
   override add(file: TableRow): void {
     this.#addKept();
     const { rows, table } = this.#submitted;
-    const contentsOf = (of: TableRow | undefined): object => ({ ...of, data: of?.data?.sha256 });
     for (const row of combinedRows(file, [this.#others])) {
-      this.isChanged ||= !isDeepStrictEqual(contentsOf(row), contentsOf(rows[this.count]));
+      this.isChanged ||= contentsOf(row) !== contentsOf(rows[this.count]);
       super.add(row.data ? { ...row, data: { ...row.data, pack: (table?.packs.length ?? 0) + row.data.pack } } : row);
     }
   }
@@ -44,6 +47,6 @@ export class RetryTable extends TableWriter {
 
   #addKept(): void {
     const { rows, kept } = this.#submitted;
-    for (let row = rows[this.count]; row && kept.has(row); row = rows[this.count]) super.add(row);
+    for (let row = rows[this.count]; row && kept?.has(row); row = rows[this.count]) super.add(row);
   }
 }
