@@ -151,7 +151,8 @@ it('answers of an upstream that reveals nothing are reused only under the same r
   await waitUntil('one row is answered', async () => (await grid.client.batches(1)).data[0]?.request_counts.completed === 1);
   await reload('second');
   upstream.release();
-  expect(await first).toMatchObject({ reused: 0, sent: 3, failed: 0 });
+  // The request that was in flight had reached the earlier weights too.
+  expect(await first).toMatchObject({ reused: 0, sent: 4, failed: 0 });
   expect(await run()).toMatchObject({ reused: 2, sent: 0 });
   // The agent has not yet noticed this one.
   Object.assign(upstream.card, { root: 'third' });
