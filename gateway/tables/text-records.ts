@@ -40,8 +40,12 @@ function mentionedValues(line: string): [name: string, value: string][] {
 export function labelledFields(lines: readonly string[]): Map<string, string> {
   const fields = new Map<string, string>();
   for (const line of lines) {
-    const updates = labelledNumbers(line) ?? (fields.size === 0 ? [] : mentionedValues(line).filter(([name]) => fields.has(name)));
-    for (const [name, value] of updates) fields.set(name, value);
+    const labelled = labelledNumbers(line);
+    for (const [name, value] of labelled ?? (fields.size === 0 ? [] : mentionedValues(line))) {
+      // A counter is no part of the name, as in `step 2 loss=0.1`.
+      const known = labelled === null ? [name, name.replace(/^.* \d[\d/]* /, '')].find((each) => fields.has(each)) : name;
+      if (known !== undefined) fields.set(known, value);
+    }
   }
   if (fields.size <= MAX_LABELS) return fields;
   // So many labels count something, as in `Epoch 7: 0.5`.
