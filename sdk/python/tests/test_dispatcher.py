@@ -99,7 +99,8 @@ class Grid:
 
 
 @pytest.fixture
-def grid(monkeypatch: pytest.MonkeyPatch) -> Grid:
+def grid(monkeypatch: pytest.MonkeyPatch, tmp_path_factory: pytest.TempPathFactory) -> Grid:
+    monkeypatch.chdir(tmp_path_factory.mktemp("project"))
     grid = Grid()
     monkeypatch.setattr("corpgrid._executor.Connection", lambda *_: grid)
     spec: dict[str, Any] = {"run": [], "bundles": []}

@@ -619,21 +619,29 @@ def test_a_caught_refusal_still_raises_and_other_variables_and_flags_travel(tmp_
 
 
 @pytest.mark.slow
-def test_a_single_worker_is_replaced_for_a_miss_only_after_a_change_of_the_program(tmp_path: Path) -> None:
-    (tmp_path / "a.txt").write_text("text")
+def test_ordinary_helpers_and_a_log_of_the_top_neither_raise_nor_replace_a_single_worker(tmp_path: Path) -> None:
     script = """
-        def read(): return RATE, os.path.exists("a.txt")
-        with grid() as pool:
-            RATE = 1
-            pool.submit(lambda: RATE).result()
-            RATE = 2
-            print(pool.submit(read).result())
-        with grid() as pool:
-            pool.submit(abs, 1).result()
-            sys.modules["later"] = type(sys)("later")
-            print(pool.submit(lambda: __import__("later")).exception().fix.split(".")[0])
+        import atexit, concurrent.futures, joblib, logging.handlers, multiprocessing.pool, queue, tempfile, weakref
+        from multiprocessing import shared_memory
+        logging.basicConfig(filename="run.log", level=logging.INFO)
+        logging.handlers.QueueListener(queue.Queue(), logging.NullHandler()).start()
+        THREADS, POOL, LOCK = concurrent.futures.ThreadPoolExecutor(), multiprocessing.pool.ThreadPool(1), multiprocessing.Lock()
+        SCRATCH, COUNT = tempfile.TemporaryDirectory(), 0
+        weakref.finalize(THREADS, abs, 1), atexit.register(abs, 1)
+        def work():
+            global COUNT
+            COUNT += 1
+            logging.info("work")
+            if not hasattr(sys, "pool"): sys.pool = multiprocessing.Pool(1)
+            memory = shared_memory.SharedMemory(create=True, size=1)
+            with LOCK: memory.close(), memory.unlink()
+            inner = joblib.Parallel(2)([joblib.delayed(abs)(-1)])
+            return COUNT, THREADS.submit(abs, -1).result(), *POOL.map(abs, [-1]), *sys.pool.map(abs, [-1]), *inner
+        if __name__ == "__main__":
+            with grid() as pool:
+                for _ in range(2): print(*pool.submit(work).result())
     """
-    assert run(tmp_path, script) == ["(2, True)", "Import the modules that calls need before the first call"]
+    assert run(tmp_path, script) == ["1 1 1 1 1", "2 1 1 1 1"]
 
 
 def test_the_random_objects_of_the_top_are_the_clients_or_raise(tmp_path: Path) -> None:
