@@ -70,7 +70,7 @@
     async () => {
       while (isWanted()) {
         index = await extendIndex(index, (from, limit) => http.outputFiles(summary.id, from, limit), summary.hasMerge ? summary.shards - 1 : undefined);
-        opening ??= defaultView();
+        if (!isClosed) opening ??= defaultView();
       }
     },
   );
