@@ -99,8 +99,7 @@ class Grid:
 
 
 @pytest.fixture
-def grid(monkeypatch: pytest.MonkeyPatch, tmp_path_factory: pytest.TempPathFactory) -> Grid:
-    monkeypatch.chdir(tmp_path_factory.mktemp("project"))
+def grid(monkeypatch: pytest.MonkeyPatch) -> Grid:
     grid = Grid()
     monkeypatch.setattr("corpgrid._executor.Connection", lambda *_: grid)
     spec: dict[str, Any] = {"run": [], "bundles": []}

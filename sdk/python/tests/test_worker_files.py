@@ -48,7 +48,7 @@ def project(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[None]:
 
 def run(function: Callable[..., object], *args: object, **options: Any) -> Any:
     """The result or the exception of one call in a new executor, as in another run of a script."""
-    with corpgrid.Executor(2, **options) as executor:
+    with corpgrid.Executor(1, **options) as executor:
         future = executor.submit(function, *args)
         return future.exception() or future.result()
 
@@ -122,7 +122,7 @@ def test_a_miss_that_cannot_be_repaired_raises_with_the_fix() -> None:
 
 
 @pytest.mark.slow
-def test_a_miss_does_not_start_the_state_of_a_single_worker_again(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_miss_does_not_start_the_state_of_a_single_worker_again() -> None:
     def count(name: str) -> tuple[int, str]:
         vars(sys)["count"] = vars(sys).get("count", 0) + 1
         return vars(sys)["count"], read_or_default(name)
@@ -134,11 +134,9 @@ def test_a_miss_does_not_start_the_state_of_a_single_worker_again(monkeypatch: p
             return future.exception() or future.result()
 
     write({"a": "text"})
-    assert second(1) == (2, "text")
-    assert second(2) == (1, "text")
-    monkeypatch.setattr("corpgrid._files.inputs._PROJECT_FILES", 0)
     assert 'files=["a"]' in second(1).fix
     assert second(1, files="a") == (2, "text")
+    assert second(2) == (1, "text")
 
 
 def test_no_call_keeps_a_value_that_was_computed_without_a_file() -> None:

@@ -619,6 +619,24 @@ def test_a_caught_refusal_still_raises_and_other_variables_and_flags_travel(tmp_
 
 
 @pytest.mark.slow
+def test_a_single_worker_is_replaced_for_a_miss_only_after_a_change_of_the_program(tmp_path: Path) -> None:
+    (tmp_path / "a.txt").write_text("text")
+    script = """
+        def read(): return RATE, os.path.exists("a.txt")
+        with grid() as pool:
+            RATE = 1
+            pool.submit(lambda: RATE).result()
+            RATE = 2
+            print(pool.submit(read).result())
+        with grid() as pool:
+            pool.submit(abs, 1).result()
+            sys.modules["later"] = type(sys)("later")
+            print(pool.submit(lambda: __import__("later")).exception().fix.split(".")[0])
+    """
+    assert run(tmp_path, script) == ["(2, True)", "Import the modules that calls need before the first call"]
+
+
+@pytest.mark.slow
 def test_ordinary_helpers_and_a_log_of_the_top_neither_raise_nor_replace_a_single_worker(tmp_path: Path) -> None:
     script = """
         import atexit, concurrent.futures, joblib, logging.handlers, multiprocessing.pool, queue, tempfile, weakref

@@ -30,7 +30,7 @@ from ._connection import Connection
 from ._console import Console, notice, printable
 from ._decode import malformed
 from ._dependencies import add_results, futures_of, has_failed, when_decided
-from ._errors import ConflictError, GridError, ResultError
+from ._errors import ConflictError, GridError, NotReproducibleError, ResultError
 from ._failures import MAX_REPEATS, Failure, options_fix
 from ._files.inputs import Inputs
 from ._files.missed import REPEAT, MissedFiles, with_cause
@@ -39,7 +39,7 @@ from ._futures import STEP_SECONDS, Future
 from ._kept import KeptOutput
 from ._open_job import JobState, OpenJob
 from ._options import Options
-from ._outcomes import FAILED_STARTS, Record, ending_of, read_records, show_printed
+from ._outcomes import FAILED_STARTS, ONE_WORKER_FIX, Record, ending_of, needs_same_process, read_records, show_printed
 from ._pickling import Packed
 from ._preparation import Session
 from ._worker.kept import read_result
@@ -581,6 +581,10 @@ class Dispatcher:
             if error is None or not self._session.needs_new_environment(record.outcome, error):
                 return value, error, False
             self._is_outdated = True
+            if needs_same_process(record, self._options):
+                message = "A call needs a module that its worker lacks, and a new worker would lack the state of the earlier calls."
+                fix = f"Import the modules that calls need before the first call. {ONE_WORKER_FIX}"
+                return None, NotReproducibleError("NOT_SENT", message, fix=fix), False
             if record.outcome == Outcome.NEEDS_PACKAGES:
                 notice(
                     "a call needs a package that the program had not imported, so it runs again; import its packages first to avoid that"

@@ -57,8 +57,6 @@ class Session:
         """The system that a grid of one machine uses in place of Linux, if the options leave it to the grid."""
         try:
             self.inputs.find(must_exist=True)
-            if options.max_workers == 1 and self.may_repeat:  # A later miss would cost the state of the only worker.
-                self.inputs.add_before_first_call(self.outputs.returned.has)
             self.count_workers()
             self.describe()
         except BaseException:

@@ -12,7 +12,6 @@ from .._environment.own_code import not_ignored
 from .._program.secrets import has_secret_content, is_secret_file
 from .._worker.messages import Layout
 from .._worker.patterns import is_cache, literal_start
-from .._worker.system import descriptors_of
 from .project import Listing
 from .record import MIRROR, Miss, Origin
 
@@ -90,11 +89,6 @@ class Inputs:
             self._links = {link: target for link, target in targets.items() if target in self._added and link.parent in self._added}
             self._add_names({each.path for each in misses if each.is_listed} - self._added - self._linked())
         return self._added | self._linked() | self._listed.intersection(each.path for each in misses if each.is_listed)
-
-    def add_before_first_call(self, was_returned: Callable[[Path], bool]) -> None:
-        """Without the logs that the program has open, because each of their lines would replace the worker."""
-        self.add([Miss(self._cwd, "absolute", False)], was_returned)
-        self._added -= {*map(Path, descriptors_of([*map(str, self._added)], only_writing=True))}
 
     def _add_names(self, listed: set[Path]) -> None:
         """A call that has entered an unsent folder probably walks all of it."""
