@@ -34,7 +34,7 @@ export interface RealProgram {
   readonly result?: string;
   /** Shows that the local run has used its inputs. */
   readonly expected: RegExp;
-  /** The first run fails, and prints the options with which it works. */
+  /** The first run fails, and prints the options with which it works. So does one that needs hidden settings, without a terminal to ask. */
   readonly needsOptions?: true;
   /** Default: 0. */
   readonly exitCode?: number;
