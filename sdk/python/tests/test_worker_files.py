@@ -123,20 +123,25 @@ def test_a_miss_that_cannot_be_repaired_raises_with_the_fix() -> None:
 
 @pytest.mark.slow
 def test_a_miss_does_not_start_the_state_of_a_single_worker_again() -> None:
-    def count(name: str) -> tuple[int, str]:
+    def count(name: str, how: str = "") -> tuple[int, str]:
         vars(sys)["count"] = vars(sys).get("count", 0) + 1
-        return vars(sys)["count"], read_or_default(name)
+        if how == "prints":
+            print("once")
+        return vars(sys)["count"], os.urandom(8).hex() if how == "is random" else read_or_default(name)
 
-    def second(workers: int, **options: Any) -> Any:
+    def third(workers: int, how: str = "", **options: Any) -> Any:
         with corpgrid.Executor(workers, **options) as executor:
-            executor.submit(count, "nowhere").result()
+            for _ in range(2):
+                executor.submit(count, "nowhere", how).result()
             future = executor.submit(count, "a")
             return future.exception() or future.result()
 
     write({"a": "text"})
-    assert 'files=["a"]' in second(1).fix
-    assert second(1, files="a") == (2, "text")
-    assert second(2) == (1, "text")
+    assert third(1) == (3, "text")
+    assert 'files=["a"]' in third(1, "prints").fix
+    assert "gave other results" in third(1, "is random").message
+    assert third(1, "prints", files="a") == (3, "text")
+    assert third(2) == (1, "text")
 
 
 def test_no_call_keeps_a_value_that_was_computed_without_a_file() -> None:

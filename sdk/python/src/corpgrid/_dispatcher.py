@@ -30,6 +30,7 @@ from ._connection import Connection
 from ._console import Console, notice, printable
 from ._decode import malformed
 from ._dependencies import add_results, futures_of, has_failed, when_decided
+from ._earlier_calls import EarlierCalls
 from ._errors import ConflictError, GridError, NotReproducibleError, ResultError
 from ._failures import MAX_REPEATS, Failure, options_fix
 from ._files.inputs import Inputs
@@ -76,6 +77,7 @@ class Dispatcher:
         self._options = options
         self._console = Console(options.progress)
         self._batcher = Batcher()
+        self._earlier = EarlierCalls() if options.max_workers == 1 else None
         self._preparing = threading.RLock()
         self._session: Session | None = None
         self._lock = threading.RLock()
@@ -493,6 +495,10 @@ class Dispatcher:
                 self._read_log(job)
                 has_read_log = True
             records = ending if isinstance(ending, list) else []
+            if self._earlier and records and not records[0].has_history:
+                self._earlier.clear()
+            if self._earlier and self._earlier.is_complete:
+                records = [record._replace(has_history=False) for record in records]
             endings = [self._ending(record, device, kept) for record in records]
             misses = job.missed.check(result, records, batch[0].sent_at) if records else []
             if job.missed.needs_new_workers and job is self._job:
@@ -519,11 +525,15 @@ class Dispatcher:
                         repeated.append(call)
                     else:
                         job.missed.delivered(error)
-                        self._deliver(call, record, result, value, error, miss)
+                        lost = self._earlier.served(call, record, printed) if self._earlier else None
+                        self._deliver(call, record, result, value, error, miss or lost)
                 self._console.finish(result.get("stored_as", result["shard"]))
                 if kept is not None:
                     kept.delivered()
-                self._put_back(repeated)
+                earlier = self._earlier.repetitions() if self._earlier and repeated else []
+                with self._lock:
+                    self._submitted += len(earlier)
+                self._put_back([*earlier, *repeated])
                 self._count_finished(len(records) - len(repeated))
 
     def _read(self, job: OpenJob, result: Mapping[str, Any], calls: int, device: str) -> tuple[bool, _Ending, KeptOutput | None]:
