@@ -75,6 +75,18 @@ describeRealGridUi('drafts and repeated requests', (ui) => {
     expect(await stored()).not.toContain('HALF');
   });
 
+  it('keeps the chosen job file after a reload, although another one is added first', async () => {
+    const jobOf = (text: string): string => JSON.stringify({ version: 1, name: text, run: `echo ${text} > out.txt` });
+    const page = await ui.open('/jobs/new?from=file');
+    await addFiles(page, { 'job.json': jobOf('first'), 'other.json': jobOf('chosen') });
+    await field(page, 'Job file').selectOption('other.json');
+    await page.reload();
+    await addFiles(page, { 'job.json': jobOf('first') });
+    await addFiles(page, { 'other.json': jobOf('chosen') });
+    await button(page, 'Submit job').click();
+    expect((await downloadResults(page)).files).toMatchObject({ 'out.txt': 'chosen\n' });
+  });
+
   it('changes one step of a schedule, and undoes no change of it from elsewhere', async () => {
     const steps = {
       make: { run: 'echo old > a.txt', outputs: ['a.txt'] },

@@ -127,13 +127,15 @@
   }
 
   function setFiles(next: readonly DroppedFile[]): void {
+    // After a reload, the chosen file may be added later than others.
+    const isAwaited = jobFile !== '' && !jobFiles.includes(jobFile);
     files = next;
-    if (!jobFiles.includes(jobFile)) jobFile = jobFiles[0] ?? '';
+    if (!isAwaited && !jobFiles.includes(jobFile)) jobFile = jobFiles[0] ?? '';
   }
 
   function checkChosen(): void {
     const chosen = 'jobFile' in request ? jobFile : (request.flags.csv ?? request.flags.jsonl);
-    if (chosen === '') throw new GridProblem({ code: 'BAD_REQUEST', message: 'No suitable file has been added.', fix: 'Drop it on this page, or use “Add files”.' });
+    if (chosen === '' || ('jobFile' in request && !jobFiles.includes(jobFile))) throw new GridProblem({ code: 'BAD_REQUEST', message: chosen ? `${chosen} has not been added.` : 'No suitable file has been added.', fix: 'Drop it on this page, or use “Add files”.' });
   }
 
   /** A preview and a submission pack in the same way, except that the preview of a new job may skip most of the data. */
@@ -267,7 +269,7 @@
       {/if}
       <FileDrop bind:this={drop} {files} onchange={setFiles} hint={'jobFile' in request ? 'A job file and the files that it names.' : isRepeated ? 'New or corrected files. An added file replaces the one with the same path.' : 'Programs and inputs. A file with a shard of its own goes only to that shard.'} />
       {#if 'jobFile' in request}
-        <SelectField label="Job file" options={jobFiles.length === 0 ? [{ value: '', text: 'Add a YAML or JSON file above' }] : jobFiles.map((path) => ({ value: path, text: path }))} bind:value={jobFile} />
+        <SelectField label="Job file" options={jobFiles.length === 0 ? [{ value: '', text: 'Add a YAML or JSON file above' }] : [...new Set([...jobFiles, jobFile])].map((path) => ({ value: path, text: path }))} bind:value={jobFile} />
         {@render whatWillRun()}
       {:else}
         {#if earlier?.description.files === null}<Notice tone="warn"><p>The grid no longer has the earlier job’s shared files. Add them again.</p></Notice>{/if}
