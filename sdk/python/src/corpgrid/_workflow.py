@@ -9,6 +9,7 @@ import hashlib
 import json
 import os
 import pickle
+import re
 import shutil
 import sys
 import sysconfig
@@ -26,11 +27,15 @@ from ._console import printable
 from ._environment import describe
 from ._errors import GridError, NotFoundError, grid_error
 from ._file_set import upload_file_set, upload_times
+from ._files.inputs import MAX_STAND_IN_BYTES
+from ._files.outputs import LOADED
 from ._files.project import Listing, Versions, is_within, mentioned, smallest, version_of
-from ._files.record import MissFinder, Origin, notes_on
+from ._files.record import MissFinder, Origin, named, notes_on
+from ._files.returned import ReturnedFiles
 from ._open_job import OpenJob
 from ._options import merged
-from ._worker.command import ARCHIVE, ORDER, PROJECT, UNDECLARED
+from ._worker.command import ARCHIVE, ORDER, PROJECT
+from ._worker.files import digest_of
 
 _SHARED_BYTES = 64 * 2**20
 """Every command gets the smallest files that the folder had at the start, up to this size."""
@@ -40,6 +45,7 @@ _MENTIONED_BYTES = 2**30
 """The same for the files and folders that a command names without declaring them."""
 _SYSTEM = {"/bin", "/sbin", "/lib", "/lib64", "/usr/bin", "/usr/sbin", "/usr/lib", "/proc", "/sys", "/dev/fd"}
 _OUTSIDE = "outside"
+_WORKFLOW_CODE = re.compile(r"snakefile|.*\.smk|profiles", re.I)
 _PATIENT_SECONDS = 20
 
 
@@ -75,19 +81,19 @@ class _Running:
 
 
 class Workflow:
-    def __init__(self, folders: list[str], named: Iterable[str], made: Iterable[str], say: Callable[[str], object]) -> None:
-        """`named` are all files that the workflow mentions, and `made` those that it will write. `say` gets warnings."""
+    def __init__(self, folders: list[str], files: Iterable[str], made: Iterable[str], say: Callable[[str], object]) -> None:
+        """`files` are all that the workflow mentions, and `made` those that it will write. `say` gets warnings."""
         self._say = say
-        self._reported: set[str] = set()
-        self._shown: set[str] = set()
+        self._say_once = functools.cache(lambda text: say(printable(text)))
         self._connection = Connection()
         self._running: dict[str, _Running] = {}
         self._environment = functools.cache(lambda conda, pip: describe(self._connection, conda=conda, pip=pip).spec)
         devices = self._connection.request("GET", "/api/devices")
         usable = [each for each in devices if each["state"] == "present" and each.get("os", "linux") == "linux"]
         self.most_cores: int = max((min(each["slots"] or 1, each["cores"] or 1) for each in usable), default=0)
-        parents = [os.path.dirname(name) for name in named if not os.path.isabs(name)]
+        parents = [os.path.dirname(name) for name in files if not os.path.isabs(name)]
         self.root = Path(os.path.commonpath([os.path.abspath(each) for each in (*folders, *parents)]))
+        self._returned = ReturnedFiles(self.root)
         self._folders = {os.path.abspath(each) for each in folders}
         self.list_files()
         outdated = set(map(os.path.abspath, made))
@@ -97,13 +103,6 @@ class Workflow:
     def list_files(self) -> None:
         """Call it before commands start, so that they see what earlier ones wrote."""
         self._listing = Listing(self._folders)
-
-    def warn(self, names: Iterable[str], text: str) -> None:
-        """Puts the names that no earlier warning had at the {} of `text`."""
-        if new := sorted(set(names) - self._reported):
-            self._reported.update(new)
-            self._shown.update(new[:5])
-            self._say(printable(text.replace("{}", ", ".join(new[:5]) + (f" and {len(new) - 5} more" if new[5:] else ""))))
 
     def _name(self, file: str | Path) -> str:
         return _absolute(file).relative_to(self.root).as_posix()
@@ -136,37 +135,23 @@ class Workflow:
         names = mentioned(command.texts)
         # A program finds an index such as ref.fa.fai beside its input.
         wanted = {file: each for file, each in others.items() if is_within(file, names) or os.path.splitext(file)[0] in declared}
-        named = smallest(wanted, _MENTIONED_BYTES)
-        changed = smallest({file: each for file, each in others.items() if file not in named}, _CHANGED_BYTES)
-        bundles = [*self._bundles, *self._upload(named), *self._upload(changed), *self._upload(declared.keys() - kept.keys())]
-        sent = kept | named | changed | declared
-        absent = others.keys() - sent.keys()
-        unlisted = {path for path in names if Path(path).is_relative_to(root) or is_outside(path)} - {"/tmp"}
-        lacking = {
-            path for path in absent | listing.withheld | unlisted if not (path in sent or path in folders or is_within(path, products))
-        }
-        needed = {path for path in lacking if path in wanted or is_within(path, names)}
-        fix = "If it needs them, its result can differ from a local one: declare them as inputs."
-        self.warn(
-            (repr(path if is_outside(path) else os.path.relpath(path)) for path in needed),
-            f"{command.title} refers to {{}}, which its worker lacks. {fix}",
-        )
-        if lacking - needed and command.title not in self._reported:
-            self._reported.add(command.title)
-            text = (
-                f"{command.title} and later ones run without undeclared files that are large, hidden, linked or may be secret: {{}}. {fix}"
-            )
-            self.warn(map(os.path.relpath, lacking - needed), text)
+        chosen = smallest(wanted, _MENTIONED_BYTES)
+        changed = smallest({file: each for file, each in others.items() if file not in chosen}, _CHANGED_BYTES)
+        bundles = [*self._bundles, *self._upload(chosen), *self._upload(changed), *self._upload(declared.keys() - kept.keys())]
+        sent = kept | chosen | changed | declared
+        withheld = {file: version_of(os.stat(file)) for file in listing.withheld if os.path.isfile(file) and not is_within(file, products)}
+        absent = {file: each for file, each in (others | withheld).items() if file not in sent}
         places = {path: self._place(path) for path in (root, *filter(is_outside, inputs))}
         if any(root in text for text in (*command.texts, *command.inputs)) or len(places) > 1:
-            text = "{} has absolute paths, which are replaced by those of the worker's copies. An output that records one will differ."
-            self.warn([f"A job of {command.title[0].lower()}{command.title[1:]}"], text)
+            self._say_once(
+                f"{command.title} has absolute paths, which become those of the worker's copies. An output that records one will differ."
+            )
         order = {
             "places": places,
             "outdated": [self._place(file) for file in self._shared.keys() - sent.keys()],
-            "absent": list(map(self._place, absent)),
+            "absent": {self._place(file): min(size, MAX_STAND_IN_BYTES) for file, (size, *_) in absent.items()},
             "folders": {self._place(folder): time for folder, time in folders.items()},
-            "times": {self._place(file): time for file, (_, time, _) in sent.items()},
+            "times": {self._place(file): time for file, (_, time, _) in (sent | absent).items()},
         }
         return bundles, {self._place(file): each for file, each in (self._shared | sent).items()}, order
 
@@ -195,7 +180,7 @@ class Workflow:
         return job.id
 
     def finish(self, job_id: str) -> Ending | None:
-        """None while the job runs. It warns of the reasons why the job waits, and of the files that it leaves behind."""
+        """None while the job runs. It says why the job waits."""
         running = self._running[job_id]
         status = running.job.get("")
         if status["state"] not in ("done", "failed", "cancelled"):
@@ -207,10 +192,11 @@ class Workflow:
             return None
         reason = (status.get("failure") or {}).get("message") or status.get("reason") or "no reason was given"
         failure = None if status["state"] == "done" else f"job {job_id} {status['state']}: {reason}"
-        self._warn_of_misses(running)
+        route = f"/api/jobs/{job_id}/shards/0/{'failed-files' if failure else 'output'}"
+        failure = "\n".join(filter(None, [failure, self._miss_of(running)])) or None
         try:
             with contextlib.suppress(*([NotFoundError] if failure else [])):
-                self._receive(f"/api/jobs/{job_id}/shards/0/{'failed-files' if failure else 'output'}", running.products)
+                self._receive(route, running.products, takes_others=failure is None)
         except (GridError, OSError, ValueError, tarfile.TarError) as error:
             failure = failure or f"the files of job {job_id} cannot be received: {error}"
         entries = list(running.job.new_log_entries())
@@ -218,29 +204,29 @@ class Workflow:
         last = [each for each in entries if each["attempt"] == report.get("attempt", entries[-1]["attempt"])]
         streams = [b"".join(base64.b64decode(each["base64"]) for each in last if each["stream"] == name) for name in ("stdout", "stderr")]
         del self._running[job_id]
-        ending = Ending(failure and printable(failure), *(printable(each.decode(errors="replace")) for each in streams))
-        if not failure and UNDECLARED in ending.stderr:
-            self._say(f"job {job_id} {ending.stderr[ending.stderr.rindex(UNDECLARED) :].strip()}")
-        return ending
+        return Ending(failure and printable(failure), *(printable(each.decode(errors="replace")) for each in streams))
 
-    def _warn_of_misses(self, running: _Running) -> None:
+    def _miss_of(self, running: _Running) -> str | None:
+        """Why the result is not the local one."""
         if (record := running.job.record()) is None:
-            return
+            return None
         for note in notes_on(record, False):
-            self.warn([note], "{}")
+            self._say_once(note)
         origin = Origin(self.root, [(f"{PROJECT}/", self.root), ("", self.root.parent)])
         products = {str(self.root / name) for name in running.products}
         # On the worker, the workflow itself lists all folders and checks their visible files, so that shows nothing about the command.
         looked_for = {"observations": [each for each in record["observations"] if each["kind"] == "missing"]}
-        for path, how, is_private, _ in MissFinder(origin).new_misses(looked_for, running.sent_at):
-            is_known = str(path) in running.listing.files or str(path) in running.listing.folders or is_within(str(path), products)
-            name = os.path.relpath(path) if path.is_relative_to(self.root) or how == "relative" else str(path)
-            if not is_known and name not in self._shown and how != "system" and not (how == "home" and is_private):
-                fix = "Such a file may hold secrets." if is_private else "If it needs that, declare it as an input."
-                self.warn([repr(name)], f"{running.title} looked for {{}}, which its worker lacked. {fix}")
+        missed = [
+            repr(os.path.relpath(path) if path.is_relative_to(self.root) or how == "relative" else str(path))
+            for path, how, is_private, _ in MissFinder(origin).new_misses(looked_for, running.sent_at)
+            if not (
+                str(path) in running.listing.folders or is_within(str(path), products) or how == "system" or (how == "home" and is_private)
+            )
+        ]
+        fix = "Declare each as an input, unless it holds secrets, or add `localrule: True`."
+        return f"{running.title} looked for {named(missed)}, which its worker lacked. {fix}" if missed else None
 
-    def _receive(self, route: str, products: list[str]) -> None:
-        """The device chose the content of the archive, so only the declared files leave the temporary folder."""
+    def _receive(self, route: str, products: list[str], takes_others: bool) -> None:
         with tempfile.TemporaryDirectory(prefix=".corpgrid-", dir=".") as folder, tempfile.TemporaryFile(dir=folder) as file:
             self._connection.download_into(file, route)
             file.seek(0)
@@ -261,6 +247,22 @@ class Workflow:
                     if target.is_dir() and not target.is_symlink():
                         shutil.rmtree(target)
                     shutil.move(made, target)
+            for made in sorted(filter(Path.is_file, Path(folder).rglob("*"))) if takes_others else []:
+                self._take_undeclared(made, made.relative_to(folder))
+
+    def _take_undeclared(self, made: Path, name: Path) -> None:
+        """The device chose the content of the archive, so such a file may be no code, and may replace none of the user's."""
+        target, digest = self.root / name, digest_of(made)
+        if target.is_file() and digest_of(target) == digest:
+            return
+        is_code = any(LOADED.fullmatch(part) or _WORKFLOW_CODE.fullmatch(part) for part in name.parts)
+        is_taken = os.path.lexists(target) and not self._returned.has(target)
+        if is_code or is_taken or target.resolve() != self.root.resolve() / name:
+            problem = "can be loaded as code" if is_code else "would replace a file of yours, or lies behind a link"
+            raise ValueError(f"{os.path.relpath(target)} is no declared output, and {problem}; declare it, or let the rule remove it")
+        target.parent.mkdir(parents=True, exist_ok=True)
+        shutil.move(made, target)
+        self._returned.add(target, digest)
 
     def cancel(self) -> None:
         for running in list(self._running.values()):

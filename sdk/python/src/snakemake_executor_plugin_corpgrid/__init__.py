@@ -59,7 +59,7 @@ class Executor(RemoteExecutor):
             self._start = os.path.relpath(self.workflow.workdir_init) if moved and not moved.workdir.is_absolute() else None
             self._grid = Workflow(
                 folders=[".", self._start or ".", os.path.dirname(self.snakefile)],
-                named=[file for job in self.dag.jobs for file in _local([*job.input, *job.products()])],
+                files=[file for job in self.dag.jobs for file in _local([*job.input, *job.products()])],
                 made=[file for job in self.dag.needrun_jobs() for file in _local(job.products())],
                 say=self.logger.warning,
             )
@@ -102,6 +102,7 @@ class Executor(RemoteExecutor):
         self.report_job_submission(SubmittedJobInfo(job, external_jobid=started))
 
     def _command(self, job: Any, members: list[Any], line: str, threads: int) -> Any:
+        from corpgrid._program.process import variables
         from corpgrid._workflow import Command
 
         from .resolved import resolve
@@ -112,13 +113,14 @@ class Executor(RemoteExecutor):
         jobs, texts = {}, set[str]()
         for each in members:
             has_inputs = set(products).isdisjoint(each.input)
-            described, own = resolve(each, root=str(self._grid.root), threads=threads, has_inputs=has_inputs, secrets=values)
+            described, words = resolve(each, root=str(self._grid.root), threads=threads, has_inputs=has_inputs, secrets=values)
             jobs[(each.rule.name, *sorted((name, str(value)) for name, value in each.wildcards_dict.items()))] = described
-            texts |= own
+            texts |= words
         read = {*re.findall(r"\$\{*(\w+)", " ".join(texts)), *(texts if texts & {"environ", "getenv"} else ())}
-        unset = (read & os.environ.keys()) - {*env, *secrets, *self._fields.get("env", ()), "PATH", "PWD", "TMPDIR", "_"}
-        fix = "Declare the variables that it needs with envvars:, or as secrets."
-        self._grid.warn((f"${name}" for name in unset), f"{title} appears to read {{}}, but its worker does not get your value. {fix}")
+        own = variables({*env, *secrets, *self._fields.get("env", ()), "PATH"})
+        if withheld := sorted(name for name in read if own.get(name) is True):
+            raise ValueError(f"it names ${withheld[0]}, which looks secret; make that a secret of the job, or declare it with envvars:")
+        env |= {name: value for name, value in own.items() if isinstance(value, str) and name != "PATH"}
         # A `run:` block may read the outputs of checkpoints, and a parameter may be the result of workflow.source_path().
         decided = [file for each in self.dag.jobs if each.is_checkpoint and each not in members for file in each.output]
         caches = str(self.workflow.sourcecache.cache_path), str(self.workflow.sourcecache.runtime_cache_path)

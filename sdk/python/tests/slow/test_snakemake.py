@@ -127,15 +127,14 @@ rule empty:
 """
 
 
-def test_workdir_and_update_lose_no_data_and_undeclared_files_are_named(tmp_path: Path) -> None:
+def test_workdir_and_update_lose_no_data_and_undeclared_files_return(tmp_path: Path) -> None:
     write(tmp_path, {"Snakefile": MOVED, "config.yaml": "folder: out", "more.yaml": "word: new", "out/history": "old\n"})
     write(tmp_path, {"env.yaml": "dependencies: []"})
     flags = ["--executor", "corpgrid", "--jobs", "2", "--forceall", "--configfile", "more.yaml"]
     result = run(tmp_path, *flags)
     assert result.returncode == 0, result.stderr
-    assert files_of(tmp_path / "out") == {"history": b"old\nnew\n", "new": b"new\n"}
+    assert files_of(tmp_path / "out") == {"history": b"old\nnew\n", "new": b"new\n", "forgotten": b""}
     assert (tmp_path / "out/new").stat().st_mode & 0o222 == 0
-    assert "do not return: out/forgotten\n" in result.stderr
 
 
 def on_grid_as_locally(folder: Path, *flags: str) -> str:
@@ -150,9 +149,10 @@ def on_grid_as_locally(folder: Path, *flags: str) -> str:
     return result.stderr
 
 
+# A worker gets no variable of a scheduler.
 RESOLVED = r"""
 import enum, os, helpers
-LEVEL = os.environ.get("LEVEL", "0")
+LEVEL = os.environ.get("SLURM_LEVEL", "0")
 # The worker lists the samples in another order, as it does on another file system.
 FOUND = glob_wildcards("data/{name}.txt")
 FOUND.name.sort(reverse=LEVEL != "0")
@@ -178,7 +178,7 @@ rule paste:
     shell:
         "(paste {input.columns}; stat -c %Y {input.columns}; echo {NAMES} {params} {resources.level} $PREFIXED) > {output[0]};"
         "test \"$(paste -d' ' {input.unique})\" = '{UNIQUE}'; n=0; for f in {output.parts}; do echo $((n += 1)) > $f; done;"
-        "echo " + os.environ.get("LEVEL", "0") + " > {log}"
+        "echo " + os.environ.get("SLURM_LEVEL", "0") + " > {log}"
 
 rule absolute:
     input: expand("RAW/{name}", name=glob_wildcards("RAW/{name}").name), os.path.abspath("data/a.txt"), workflow.source_path("data/b.txt")
@@ -206,23 +206,22 @@ rule script:
 
 
 def test_the_worker_runs_the_job_that_the_client_resolved(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setenv("LEVEL", "30")
+    monkeypatch.setenv("SLURM_LEVEL", "30")
     write(tmp_path, {"raw/1": "one", "raw/2": "two", **{f"flow/data/{name}.txt": name for name in "abcdef"}})
     os.utime(tmp_path / "flow/data/a.txt", (1e9, 1e9))
     code = {
         "Snakefile": RESOLVED.replace("RAW", str(tmp_path / "raw")),
-        "helpers.py": "import os\nLEVEL = os.getenv('LEVEL')\ndef level():\n    return LEVEL",
+        "helpers.py": "import os\nLEVEL = os.getenv('SLURM_LEVEL')\ndef level():\n    return LEVEL",
         "script.py": "open(snakemake.output[0], 'w').write(str([snakemake.params.names, snakemake.config]))",
     }
     write(tmp_path / "flow", code)
     stderr = on_grid_as_locally(tmp_path / "flow")
     assert "rule absolute has absolute paths" in stderr
-    assert "its worker lacks" not in stderr
 
 
 DIFFERENT = """
 import os
-LEVEL = os.environ.get("LEVEL", "0")
+LEVEL = os.environ.get("SLURM_LEVEL", "0")
 rule secret:
     output: "secret"
     params: password="x" + LEVEL
@@ -230,7 +229,16 @@ rule secret:
 rule equal:
     output: "equal"
     params: password="x"
-    shell: "echo {params} ${{LEVEL:-0}} > {output}; cat .hidden || true"
+    shell: "echo {params} ${{RATE:-0}} > {output}"
+rule hidden:
+    output: "hidden"
+    shell: "cat .hidden > {output} || true"
+rule token:
+    output: "token"
+    shell: "echo ${{API_TOKEN:-}} > {output}"
+rule overwrite:
+    output: "overwrite"
+    shell: "echo new > notes; touch {output}"
 if LEVEL == "0":
     rule code:
         output: "code"
@@ -242,13 +250,18 @@ else:
 """
 
 
-def test_what_cannot_be_sent_is_compared_or_named(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setenv("LEVEL", "30")
-    write(tmp_path, {"Snakefile": DIFFERENT, ".hidden": ""})
-    result = run(tmp_path, "secret", "equal", "code", "--executor", "corpgrid", "--jobs", "3", "--keep-going")
-    assert (result.returncode, set(files_of(tmp_path))) == (1, {"Snakefile", "equal"}), result.stderr
-    for text in ("the parameter password differs", "the code differs", "equal appears to read $LEVEL", "equal refers to '.hidden'"):
+def test_what_cannot_be_sent_or_returned_fails_its_rule(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    for name, value in {"SLURM_LEVEL": "30", "RATE": "5", "API_TOKEN": "hunter2222"}.items():
+        monkeypatch.setenv(name, value)
+    write(tmp_path, {"Snakefile": DIFFERENT, ".hidden": "text", "notes": "old"})
+    flags = ["--executor", "corpgrid", "--jobs", "3", "--keep-going"]
+    result = run(tmp_path, "secret", "equal", "code", "hidden", "overwrite", *flags)
+    assert (result.returncode, files_of(tmp_path)) == (1, {"Snakefile": DIFFERENT.encode(), "notes": b"old", "equal": b"x 5\n"}), (
+        result.stderr
+    )
+    for text in ("the parameter password differs", "the code differs", "hidden looked for '.hidden'", "notes is no declared output"):
         assert text in result.stderr
+    assert "it names $API_TOKEN" in run(tmp_path, "token", *flags).stderr
 
 
 UNDECLARED = """
@@ -267,14 +280,16 @@ rule scan:
 
 
 @pytest.mark.parametrize("size", [10, 10_000_000])
-def test_an_undeclared_file_is_there_or_is_named(tmp_path: Path, size: int) -> None:
+def test_an_undeclared_file_is_there(tmp_path: Path, size: int) -> None:
     write(tmp_path, {"Snakefile": UNDECLARED, **{f"ref/{n}": "hit".ljust(size) for n in range(10)}})
-    stderr = on_grid_as_locally(tmp_path)
-    assert ("may be secret: ref/6, ref/7, ref/8, ref/9." in stderr) == (size > 10), stderr
+    assert "worker" not in on_grid_as_locally(tmp_path)
 
 
-def test_an_undeclared_file_above_all_limits_is_named(tmp_path: Path) -> None:
-    write(tmp_path, {"Snakefile": 'rule a:\n  output: "out"\n  shell: "find ref -type f > out"', "ref/large": "", "ref/small": ""})
+def test_an_undeclared_file_above_all_limits_is_listed_and_cannot_be_read(tmp_path: Path) -> None:
+    rules = 'rule a:\n  output: "out"\n  shell: "find ref -type f | sort > out"\n'
+    rules += 'rule b:\n  output: "b"\n  shell: "head -c1 ref/large > b || true"'
+    write(tmp_path, {"Snakefile": rules, "ref/large": "", "ref/small": ""})
     os.truncate(tmp_path / "ref/large", 2**30 + 1)
-    assert "a refers to 'ref/large', which its worker lacks" in run(tmp_path, "--executor", "corpgrid", "--jobs", "1").stderr
-    assert (tmp_path / "out").read_text() == "ref/small\n"
+    result = run(tmp_path, "a", "b", "--executor", "corpgrid", "--jobs", "2", "--keep-going")
+    assert (result.returncode, "b looked for 'ref/large'" in result.stderr) == (1, True), result.stderr
+    assert ((tmp_path / "out").read_text(), (tmp_path / "b").exists()) == ("ref/large\nref/small\n", False)

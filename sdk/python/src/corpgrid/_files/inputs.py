@@ -22,7 +22,7 @@ _PROJECT_FILES = 10_000
 _SCRIPT_FOLDER = ".script"
 """Stands for that of a script outside the folders of the files."""
 _MAX_NAMES = 20_000
-_MAX_STAND_IN_BYTES = 256 * 2**20
+MAX_STAND_IN_BYTES = 256 * 2**20
 """A stand-in is a sparse file, but a sandbox limits the size of any file."""
 _MAX_OUTPUT_BYTES = 64 * 2**20
 
@@ -235,7 +235,7 @@ def _withheld_in(folder: Path) -> Iterator[Path]:
 
 def _may_stand_in(path: Path) -> bool:
     with contextlib.suppress(OSError):
-        return path.is_dir() or (path.is_file() and path.stat().st_size <= _MAX_STAND_IN_BYTES)
+        return path.is_dir() or (path.is_file() and path.stat().st_size <= MAX_STAND_IN_BYTES)
     return False
 
 

@@ -32,7 +32,7 @@ _BAD_NAME = re.compile(r"\.{0,2}|.*[\x00-\x1f\x7f-\x9f\\\u200c-\u200f\u202a-\u20
 """macOS ignores some of these characters, so a name with them could be that of a hidden or importable file."""
 _SHORT_NAME = re.compile(r".*~\d.*")
 """On Windows, such a name can be the alias of another file."""
-_LOADED = re.compile(
+LOADED = re.compile(
     r"\..*|__pycache__|pyvenv\.cfg|matplotlibrc"
     r"|.*\.(py[cdowiz]?|ipy|pth|so(\.\d+)*|dylib|dll|egg(-\w+)?|dist-info|exe|com|bat|cmd|vb[se]|ws[fh]|lnk|scf)",
     re.I,
@@ -142,7 +142,7 @@ class Outputs:
         below = [real.relative_to(start.resolve()).parts for start in starts if real.is_relative_to(start.resolve())]
         if not below:
             return "is behind a symbolic link", "Name the link itself in outputs=."
-        is_loaded = any(map(_LOADED.fullmatch, [*parts, *below[0]])) or any(
+        is_loaded = any(map(LOADED.fullmatch, [*parts, *below[0]])) or any(
             real == Path(each).resolve() for each in sys.path if str(each).endswith(".zip")
         )
         # With this file, git takes the folder for a repository, and runs the commands in its `config`.

@@ -10,7 +10,6 @@ from pathlib import Path
 from .times import set_times
 
 ORDER, ARCHIVE, PROJECT = "order.pickle", "outputs.tar", "project"
-UNDECLARED = "wrote files that are no declared outputs or logs, and that do not return: "
 
 
 def _times() -> dict[Path, int]:
@@ -25,16 +24,17 @@ if __name__ == "__main__":
         os.remove(name)
     for name in [folder, *order["folders"]]:
         os.makedirs(name, exist_ok=True)
-    # A workflow that lists a folder must see the same names as on the client. Reading a file that was not sent fails.
-    for name in order["absent"]:
-        os.symlink(os.path.abspath("not-a-declared-input"), name)
+    # A workflow that lists a folder must see the same names as on the client. The sandbox records a read of a stand-in as a miss.
+    for name, size in order["absent"].items():
+        with open(name, "wb") as stand_in:
+            stand_in.truncate(size)
+        os.chmod(name, 0o200)
     set_times((path, time, 0) for path, time in [*order["times"].items(), *order["folders"].items()])
     before, declared = _times(), set(map(Path, order["products"]))
     code = subprocess.call(["/bin/sh", "-c", order["command"], "sh", os.getcwd()], cwd=folder, env={**os.environ, **order["env"]})
-    if left := sorted(file for file, time in _times().items() if before.get(file) != time and declared.isdisjoint([file, *file.parents])):
-        print(f"{UNDECLARED}{', '.join(map(str, left[:10]))}", file=sys.stderr)
+    left = sorted(file for file, time in _times().items() if before.get(file) != time and declared.isdisjoint([file, *file.parents]))
     with tarfile.open(ARCHIVE, "w", dereference=True) as archive:
-        for name in order["products"]:
+        for name in [*order["products"], *(str(file) for file in left if code == 0 and os.access(Path(PROJECT, file), os.R_OK))]:
             if os.path.exists(path := os.path.join(PROJECT, name)):
                 archive.add(path, name)
     sys.exit(code if code >= 0 else 128 - code)
