@@ -26,7 +26,8 @@
   const at = $derived(address.current);
   const polled = usePolled(http.entity, () => [at, { kind, id }], 2_000);
   const deployment = usePolled(http.deployment, () => [at], 30_000);
-  const watched = useWatchedState(() => [at, { kind, id }]);
+  const isReadable = $derived(polled.value !== null);
+  const watched = useWatchedState(() => (isReadable ? [at, { kind, id }] : null));
   let confirm: Confirm;
   let reply = $state<string | null>(null);
 

@@ -13,15 +13,16 @@ const RECONNECT_MS = 1_000;
  * Watches an entity while the component exists. `json` is its committed state, or null if it has none. It is undefined without a
  * connection, and while JSON cannot hold the state. A hidden tab does not watch, because a browser has only six connections to a server.
  */
-export function useWatchedState(args: () => readonly [DeploymentAddress, EntityName]): { readonly json: string | null | undefined } {
+export function useWatchedState(args: () => readonly [DeploymentAddress, EntityName] | null): { readonly json: string | null | undefined } {
   const { http, timing } = useSession();
   const trackVisibility = createSubscriber((update) => on(document, 'visibilitychange', update));
   let json = $state.raw<string | null>();
 
   $effect(() => {
     trackVisibility();
-    if (document.hidden) return;
-    const [at, entity] = args();
+    const watched = args();
+    if (document.hidden || watched === null) return;
+    const [at, entity] = watched;
     const left = new AbortController();
 
     async function follow(): Promise<void> {
