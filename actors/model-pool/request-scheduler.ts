@@ -13,6 +13,8 @@ import { blocksOf } from './replica-speeds.ts';
 
 /** Pools whose views of the devices differ could otherwise send a request back and forth. */
 const MAX_REDIRECTS = 3;
+/** A shorter prompt, of about 500 tokens, is not worth an idle slot. */
+const MIN_BALANCED_BLOCKS = 16;
 
 /** A replica with a free slot for a task that needs only the vocabulary. */
 function forVocabulary(replicas: readonly ReplicaEntry[]): ReplicaEntry | undefined {
@@ -115,6 +117,8 @@ export class RequestScheduler {
     const free = bestFor(request.prompt ?? [], assignable, kept, expectedMs);
     // A kept slot must not count as given up, or its key would preempt another.
     if (free === undefined && assignable.some(({ device }) => kept.includes(device))) return 'waits';
+    const sooner = free === undefined ? [] : this.#soonerForLane(request, free, assignable);
+    if (sooner.length > 0) return bestFor(request.prompt ?? [], sooner, kept, expectedMs) ?? 'waits';
     // A batch uses every slot, and a completion that moves must not pause.
     if (free === undefined || expectedMs === undefined || canWait(request) || request.exclude.length > 0) return free;
     const queued = Math.max(1, queues.of(false).size);
@@ -128,6 +132,19 @@ export class RequestScheduler {
       return 'waits';
     }
     return free;
+  }
+
+  /**
+   * A CPU reads one prompt at a time, and its lanes end together, so it would take all of a batch's last lanes. While `free` reads a long
+   * prompt, such a lane is left to the equally fast replicas that have little to read, even if it must wait for their slots.
+   */
+  #soonerForLane({ lane, prompt = [] }: QueuedRequest, free: ReplicaEntry, assignable: readonly ReplicaEntry[]): ReplicaEntry[] {
+    const { replicas, queues } = this.#parts;
+    if (lane === undefined || free.engine !== null || queues.of(true).size > 2 * assignable.length) return [];
+    const blocks = free.warm.uncached(prompt);
+    const hasLittle = (entry: ReplicaEntry): boolean => this.#slots.blocksOn(entry) < blocks / 2;
+    if (blocks < MIN_BALANCED_BLOCKS || hasLittle(free)) return [];
+    return assignable.filter((other) => !isLastResort(other) && !replicas.speeds.isFaster(free, other) && hasLittle(other));
   }
 
   /** Loads a replica for a request that no ready replica may serve, or forwards the request. */

@@ -66,6 +66,12 @@ export class Slots {
     this.#held.set(owner, { replicas: [entry], kind, unwatch: context.watch(owner, () => void context.self.gone(owner)) });
   }
 
+  /** The uncached prompt blocks with which a replica's running requests have started. */
+  blocksOn(entry: ReplicaEntry): number {
+    const starts = Array.from(this.active.keys(), (owner) => this.#starts.get(owner));
+    return starts.reduce((sum, start) => sum + (start?.entry === entry ? start.blocks : 0), 0);
+  }
+
   /** Records the speed of an attempt, before its slot is released. */
   measured(device: string, owner: GenerationRef, timing: AttemptTiming): void {
     const { entry, blocks = 0, others = 0 } = this.#starts.get(owner) ?? {};

@@ -2,7 +2,7 @@ import { describe, expect, it } from 'vitest';
 
 import { withSystem } from '#tests/support/actors.ts';
 
-import { heldDevice, setUp, uuid, WHOLE } from '../generation/scene.ts';
+import { heldDevice, REQUEST, setUp, uuid, WHOLE } from '../generation/scene.ts';
 
 const LATER = { priority: -1 };
 
@@ -86,6 +86,27 @@ describe('a preemptible generation', () => {
       const late = play.ask(4, 'audits', {}, { ...LATER, readyOnly: true, waitedMs: 60_000 });
       await stage.host.settle();
       expect(late.devices).toEqual(['a']);
+    });
+  });
+
+  it('leaves the last long prompt of a batch to the replica that has nothing to read', async () => {
+    await withSystem(async (stage) => {
+      const [a, b] = [heldDevice(stage, 'a'), heldDevice(stage, 'b')];
+      const play = await setUp(stage, [a, b], 2);
+      async function line(n: number, length: number) {
+        const lane = { id: `lane ${n}`, batch: { id: 'batch', lines: 9 }, hasNext: () => false };
+        const prompt = String(n).repeat(length);
+        const asked = play.ask(n, 'client', {}, { ...LATER, lane, work: { request: { ...REQUEST, prompt } } });
+        await stage.host.settle();
+        return asked;
+      }
+      for (let n = 1; n <= 4; n++) await line(n, 1);
+      const [first, second] = [await line(5, 4_000), await line(6, 4_000)];
+      for (const { owner, generation } of [a.asked[0], a.asked[1], b.asked[0]]) {
+        owner.ended({ generation, outcome: 'length', promptTokens: 3, completionTokens: 0, retryable: false });
+        await stage.host.settle();
+      }
+      expect([first.devices, second.devices]).toEqual([['a'], ['b']]);
     });
   });
 
