@@ -43,7 +43,8 @@ export function labelledFields(lines: readonly string[]): Map<string, string> {
     const labelled = labelledNumbers(line);
     for (const [name, value] of labelled ?? (fields.size === 0 ? [] : mentionedValues(line))) {
       // A counter is no part of the name, as in `step 2 loss=0.1`.
-      const known = labelled === null ? [name, name.replace(/^.* \d[\d/]* /, '')].find((each) => fields.has(each)) : name;
+      const known =
+        labelled === null ? [name, name.replace(/^(step|epoch|iter(ation)?) \d[\d/]* /i, '')].find((each) => fields.has(each)) : name;
       if (known !== undefined) fields.set(known, value);
     }
   }

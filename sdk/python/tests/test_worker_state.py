@@ -628,8 +628,8 @@ def test_a_single_worker_is_replaced_for_a_miss_only_after_a_change_of_the_progr
             pool.submit(lambda: RATE).result()
             RATE = 2
             print(pool.submit(read).result())
-        with grid() as pool:
-            pool.submit(print, end=" ").result()
+        with grid(job={"network": {"allow": ["example.com"]}}) as pool:
+            pool.submit(abs, 1).result()
             sys.modules["later"] = type(sys)("later")
             print(pool.submit(lambda: __import__("later")).exception().fix.split(".")[0])
     """

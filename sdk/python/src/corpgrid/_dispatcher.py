@@ -509,7 +509,8 @@ class Dispatcher:
                 for call, (*_, lacks), miss in zip(batch, endings, misses, strict=False)
             ]
             # The log does not say which call has printed a line, so the calls of a shard run again together.
-            is_discarded = any(again) and self._session is not None and self._session.may_repeat
+            may_repeat = self._session is not None and self._session.may_repeat
+            is_discarded = any(again) and may_repeat
             self._console.settle(result.get("stored_as", result["shard"]), is_discarded)
             if not self._hold(job, result["shard"], ending, device, misses):
                 continue
@@ -525,7 +526,7 @@ class Dispatcher:
                         repeated.append(call)
                     else:
                         job.missed.delivered(error)
-                        lost = self._earlier.served(call, record, printed) if self._earlier else None
+                        lost = self._earlier.served(call, record, printed or not may_repeat) if self._earlier else None
                         self._deliver(call, record, result, value, error, miss or lost)
                 self._console.finish(result.get("stored_as", result["shard"]))
                 if kept is not None:

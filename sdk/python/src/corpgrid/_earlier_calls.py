@@ -26,11 +26,11 @@ class EarlierCalls:
         self._served: list[tuple[Call, bytes]] = []
         self._seconds = self._bytes = 0.0
 
-    def served(self, call: Call, record: Record, has_printed: bool) -> NotReproducibleError | None:
+    def served(self, call: Call, record: Record, has_other_effects: bool) -> NotReproducibleError | None:
         """Returns the call's error if a repetition before it has differed."""
         self._seconds += record.seconds
         self._bytes += _CALL_BYTES + call.function.size + call.arguments.size + len(record.payload)
-        has_effects = has_printed or record.files or call.control.keeps or call.inputs
+        has_effects = has_other_effects or record.files or call.control.keeps or call.inputs
         self.is_complete &= not has_effects and self._seconds <= _MAX_SECONDS and self._bytes <= _MAX_BYTES
         if self.is_complete:
             self._served.append((dataclasses.replace(call, receiver=_NOBODY), record.payload))

@@ -6,6 +6,7 @@ import base64
 import contextlib
 import functools
 import hashlib
+import itertools
 import json
 import os
 import pickle
@@ -46,6 +47,7 @@ _MENTIONED_BYTES = 2**30
 _SYSTEM = {"/bin", "/sbin", "/lib", "/lib64", "/usr/bin", "/usr/sbin", "/usr/lib", "/proc", "/sys", "/dev/fd"}
 _OUTSIDE = "outside"
 _WORKFLOW_CODE = re.compile(r"snakefile|.*\.smk|profiles", re.I)
+_MAX_LINKED = 10_000
 _PATIENT_SECONDS = 20
 
 
@@ -103,6 +105,9 @@ class Workflow:
     def list_files(self) -> None:
         """Call it before commands start, so that they see what earlier ones wrote."""
         self._listing = Listing(self._folders)
+        links = (path for path in map(Path, sorted(self._listing.withheld)) if path.name[0] != "." and path.is_symlink() and path.is_dir())
+        self._linked = [*itertools.islice(itertools.chain.from_iterable(map(_tree, links)), _MAX_LINKED)]
+        """The entries of linked folders, of which a command gets the names."""
 
     def _name(self, file: str | Path) -> str:
         return _absolute(file).relative_to(self.root).as_posix()
@@ -128,7 +133,7 @@ class Workflow:
         paths = [each for path in inputs for each in _tree(Path(path))]
         declared = {str(path): version_of(path.stat()) for path in paths if path.is_file()}
         folders = {file: time for file, time in listing.folders.items() if not is_within(file, products)}
-        folders |= {str(path): path.stat().st_mtime_ns for path in paths if path.is_dir()}
+        folders |= {str(path): path.stat().st_mtime_ns for path in (*self._linked, *paths) if path.is_dir()}
         present = {file: each for file, each in listing.files.items() if not is_within(file, products)} | declared
         kept = {file: each for file, each in self._shared.items() if present.get(file) == each}
         others = {file: each for file, each in present.items() if file not in kept and file not in declared}
@@ -139,7 +144,8 @@ class Workflow:
         changed = smallest({file: each for file, each in others.items() if file not in chosen}, _CHANGED_BYTES)
         bundles = [*self._bundles, *self._upload(chosen), *self._upload(changed), *self._upload(declared.keys() - kept.keys())]
         sent = kept | chosen | changed | declared
-        withheld = {file: version_of(os.stat(file)) for file in listing.withheld if os.path.isfile(file) and not is_within(file, products)}
+        unsent = {*listing.withheld, *map(str, self._linked)}
+        withheld = {file: version_of(os.stat(file)) for file in unsent if os.path.isfile(file) and not is_within(file, products)}
         absent = {file: each for file, each in (others | withheld).items() if file not in sent}
         places = {path: self._place(path) for path in (root, *filter(is_outside, inputs))}
         if any(root in text for text in (*command.texts, *command.inputs)) or len(places) > 1:
@@ -196,7 +202,7 @@ class Workflow:
         failure = "\n".join(filter(None, [failure, self._miss_of(running)])) or None
         try:
             with contextlib.suppress(*([NotFoundError] if failure else [])):
-                self._receive(route, running.products, takes_others=failure is None)
+                self._receive(route, running, takes_others=failure is None)
         except (GridError, OSError, ValueError, tarfile.TarError) as error:
             failure = failure or f"the files of job {job_id} cannot be received: {error}"
         entries = list(running.job.new_log_entries())
@@ -226,7 +232,7 @@ class Workflow:
         fix = "Declare each as an input, unless it holds secrets, or add `localrule: True`."
         return f"{running.title} looked for {named(missed)}, which its worker lacked. {fix}" if missed else None
 
-    def _receive(self, route: str, products: list[str], takes_others: bool) -> None:
+    def _receive(self, route: str, running: _Running, takes_others: bool) -> None:
         with tempfile.TemporaryDirectory(prefix=".corpgrid-", dir=".") as folder, tempfile.TemporaryFile(dir=folder) as file:
             self._connection.download_into(file, route)
             file.seek(0)
@@ -241,20 +247,22 @@ class Workflow:
             with tarfile.open(fileobj=file, mode="r:") as archive:
                 for member in archive:
                     _extract(archive, member, Path(folder).resolve())
-            for name in sorted(set(products)):
+            for name in sorted(set(running.products)):
                 if (made := Path(folder, name)).exists():
                     (target := self.root / name).parent.mkdir(parents=True, exist_ok=True)
                     if target.is_dir() and not target.is_symlink():
                         shutil.rmtree(target)
                     shutil.move(made, target)
             for made in sorted(filter(Path.is_file, Path(folder).rglob("*"))) if takes_others else []:
-                self._take_undeclared(made, made.relative_to(folder))
+                self._take_undeclared(made, made.relative_to(folder), running.listing)
 
-    def _take_undeclared(self, made: Path, name: Path) -> None:
+    def _take_undeclared(self, made: Path, name: Path, listing: Listing) -> None:
         """The device chose the content of the archive, so such a file may be no code, and may replace none of the user's."""
         target, digest = self.root / name, digest_of(made)
         if target.is_file() and digest_of(target) == digest:
             return
+        if target.is_file() and version_of(target.stat()) != listing.files.get(str(target)):
+            raise ValueError(f"{os.path.relpath(target)} is no declared output, and was written meanwhile; give each job a file of its own")
         is_code = any(LOADED.fullmatch(part) or _WORKFLOW_CODE.fullmatch(part) for part in name.parts)
         is_taken = os.path.lexists(target) and not self._returned.has(target)
         if is_code or is_taken or target.resolve() != self.root.resolve() / name:

@@ -285,6 +285,29 @@ def test_an_undeclared_file_is_there(tmp_path: Path, size: int) -> None:
     assert "worker" not in on_grid_as_locally(tmp_path)
 
 
+CONFLICTING = """
+rule linked:
+    output: "linked"
+    shell: "cat s''amples/*/c > {output}"
+rule part:
+    output: "part-{n}"
+    shell: "echo {wildcards.n} >> summary; touch {output}"
+rule large:
+    output: "done"
+    shell: "echo new > l''arge; touch {output}"
+"""
+
+
+def test_no_undeclared_file_is_left_out_or_overwritten_silently(tmp_path: Path) -> None:
+    write(tmp_path, {"flow/Snakefile": CONFLICTING, "flow/samples/a/c": "a", "elsewhere/c": "b", "flow/large": ""})
+    (tmp_path / "flow/samples/b").symlink_to(tmp_path / "elsewhere")
+    os.truncate(tmp_path / "flow/large", 2**27)
+    result = run(tmp_path / "flow", "linked", "part-1", "part-2", "done", "--executor", "corpgrid", "--jobs", "4", "--keep-going")
+    assert result.returncode == 1
+    for text in ("looked for 'samples/b/c'", "summary is no declared output, and was written meanwhile", "large is no declared output"):
+        assert text in result.stderr
+
+
 def test_an_undeclared_file_above_all_limits_is_listed_and_cannot_be_read(tmp_path: Path) -> None:
     rules = 'rule a:\n  output: "out"\n  shell: "find ref -type f | sort > out"\n'
     rules += 'rule b:\n  output: "b"\n  shell: "head -c1 ref/large > b || true"'

@@ -33,8 +33,11 @@ if __name__ == "__main__":
     before, declared = _times(), set(map(Path, order["products"]))
     code = subprocess.call(["/bin/sh", "-c", order["command"], "sh", os.getcwd()], cwd=folder, env={**os.environ, **order["env"]})
     left = sorted(file for file, time in _times().items() if before.get(file) != time and declared.isdisjoint([file, *file.parents]))
+    for file in left:
+        if not os.access(Path(PROJECT, file), os.R_OK):  # An overwritten stand-in.
+            Path(PROJECT, file).chmod(0o644)
     with tarfile.open(ARCHIVE, "w", dereference=True) as archive:
-        for name in [*order["products"], *(str(file) for file in left if code == 0 and os.access(Path(PROJECT, file), os.R_OK))]:
+        for name in [*order["products"], *(map(str, left) if code == 0 else ())]:
             if os.path.exists(path := os.path.join(PROJECT, name)):
                 archive.add(path, name)
     sys.exit(code if code >= 0 else 128 - code)
