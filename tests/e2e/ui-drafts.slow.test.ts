@@ -79,7 +79,7 @@ describeRealGridUi('drafts and repeated requests', (ui) => {
     const jobOf = (text: string): string => JSON.stringify({ version: 1, name: text, run: `echo ${text} > out.txt` });
     const page = await ui.open('/jobs/new?from=file');
     await addFiles(page, { 'job.json': jobOf('first'), 'other.json': jobOf('chosen') });
-    await field(page, 'Job file').selectOption('other.json');
+    await page.getByRole('combobox', { name: 'Job file' }).selectOption('other.json');
     await page.reload();
     await addFiles(page, { 'job.json': jobOf('first') });
     await addFiles(page, { 'other.json': jobOf('chosen') });

@@ -18,12 +18,13 @@ from .installed import Package
 
 _COMMON_NATIVE = """
 aiohttp argon2-cffi-bindings astropy av bcrypt biopython blis bottleneck brotli cartopy catboost cffi charset-normalizer contourpy
-cryptography cvxpy cymem cython duckdb faiss-cpu fastparquet frozenlist gensim greenlet grpcio h5py hf-xet highspy jaxlib jiter kiwisolver
-lightgbm llvmlite lxml lz4 markupsafe matplotlib ml-dtypes msgpack msgspec multidict murmurhash netcdf4 numba numcodecs numexpr numpy onnx
-onnxruntime opencv-contrib-python opencv-python opencv-python-headless orjson ortools pandas pillow polars preshed propcache protobuf psutil
-psycopg-binary psycopg2 psycopg2-binary pyarrow pycryptodome pydantic-core pymongo pymupdf pyogrio pyproj pywavelets pyyaml pyzmq rapidfuzz
-rasterio rdkit regex rpds-py safetensors scikit-image scikit-learn scipy sentencepiece shapely soundfile spacy sqlalchemy srsly statsmodels
-tables tensorflow thinc tiktoken tokenizers torch torchaudio torchvision tornado ujson wrapt xgboost xxhash yarl zstandard
+cryptography cvxpy cymem cython duckdb faiss-cpu fastparquet frozenlist gensim greenlet grpcio h5py hf-xet highspy immutables jaxlib jiter
+kiwisolver lightgbm llvmlite lxml lz4 markupsafe matplotlib ml-dtypes msgpack msgspec multidict murmurhash netcdf4 numba numcodecs numexpr
+numpy onnx onnxruntime opencv-contrib-python opencv-python opencv-python-headless orjson ortools pandas pillow polars preshed propcache
+protobuf psutil psycopg-binary psycopg2 psycopg2-binary pyarrow pycryptodome pydantic-core pymongo pymupdf pyogrio pyproj pywavelets
+pyyaml pyzmq rapidfuzz rasterio rdkit regex rpds-py safetensors scikit-image scikit-learn scipy sentencepiece shapely soundfile spacy
+sqlalchemy srsly statsmodels tables tensorflow thinc tiktoken tokenizers torch torchaudio torchvision tornado ujson wrapt xgboost xxhash
+yarl zstandard
 """
 _COMMON_LARGE = "babel botocore dask jax jedi keras networkx plotly sympy transformers xarray"
 WELL_KNOWN = frozenset(f"{_COMMON_NATIVE} {_COMMON_LARGE}".split())
@@ -77,8 +78,8 @@ def is_manylinux(package: Package) -> bool:
 def is_portable(package: Package) -> bool:
     """Whether the builder will certainly find a build of it, which runs with the oldest C library that agents have."""
     is_wheel = package.conda is not None or (bool(package.tags) and not any(tag.startswith("linux_") for tag in package.tags))
-    # psycopg2 has wheels only for Windows.
-    return is_manylinux(package) or (is_wheel and package.name in WELL_KNOWN - {"psycopg2"})
+    # psycopg2 has wheels only for Windows, and Snakemake's immutables only up to Python 3.13.
+    return is_manylinux(package) or (is_wheel and package.name in WELL_KNOWN - {"psycopg2", "immutables"})
 
 
 class Sources:
