@@ -76,7 +76,7 @@ class _Running:
     job: OpenJob
     products: list[str]
     since: float
-    title: str
+    command: Command
     sent_at: float
     listing: Listing
     said: str = ""
@@ -93,8 +93,11 @@ class Workflow:
         devices = self._connection.request("GET", "/api/devices")
         usable = [each for each in devices if each["state"] == "present" and each.get("os", "linux") == "linux"]
         self.most_cores: int = max((min(each["slots"] or 1, each["cores"] or 1) for each in usable), default=0)
+        files = set(files)
         parents = [os.path.dirname(name) for name in files if not os.path.isabs(name)]
         self.root = Path(os.path.commonpath([os.path.abspath(each) for each in (*folders, *parents)]))
+        outer = (path for path in map(_absolute, files) if not path.is_relative_to(self.root))
+        self._outer = {str(each) for path in outer for each in (path, *path.parents)}
         self._returned = ReturnedFiles(self.root)
         self._folders = {os.path.abspath(each) for each in folders}
         self.list_files()
@@ -180,7 +183,7 @@ class Workflow:
         bundles = [*environment["bundles"], *files, {"object": upload_file_set(self._connection, {ORDER: pickle.dumps(order)})}]
         spec["fileTimes"] = upload_times(self._connection, versions)
         job = OpenJob(self._connection, lambda _: None)
-        self._running[job.id] = _Running(job, names, time.monotonic(), command.title, time.time(), self._listing)
+        self._running[job.id] = _Running(job, names, time.monotonic(), command, time.time(), self._listing)
         run = ["python", "-m", "corpgrid._worker.command"]
         job.submit(merged(spec, {**environment, "run": run, "bundles": bundles, "outputs": [ARCHIVE]}))
         return job.id
@@ -222,15 +225,15 @@ class Workflow:
         products = {str(self.root / name) for name in running.products}
         # On the worker, the workflow itself lists all folders and checks their visible files, so that shows nothing about the command.
         looked_for = {"observations": [each for each in record["observations"] if each["kind"] == "missing"]}
+        # It also looks for the outer files of other rules, as with glob_wildcards(), but uses the values of the client.
+        harmless = running.listing.folders.keys() | (self._outer - mentioned(running.command.texts))
         missed = [
             repr(os.path.relpath(path) if path.is_relative_to(self.root) or how == "relative" else str(path))
             for path, how, is_private, _ in MissFinder(origin).new_misses(looked_for, running.sent_at)
-            if not (
-                str(path) in running.listing.folders or is_within(str(path), products) or how == "system" or (how == "home" and is_private)
-            )
+            if not (str(path) in harmless or is_within(str(path), products) or how == "system" or (how == "home" and is_private))
         ]
         fix = "Declare each as an input, unless it holds secrets, or add `localrule: True`."
-        return f"{running.title} looked for {named(missed)}, which its worker lacked. {fix}" if missed else None
+        return f"{running.command.title} looked for {named(missed)}, which its worker lacked. {fix}" if missed else None
 
     def _receive(self, route: str, running: _Running, takes_others: bool) -> None:
         with tempfile.TemporaryDirectory(prefix=".corpgrid-", dir=".") as folder, tempfile.TemporaryFile(dir=folder) as file:

@@ -34,7 +34,7 @@ if __name__ == "__main__":
     code = subprocess.call(["/bin/sh", "-c", order["command"], "sh", os.getcwd()], cwd=folder, env={**os.environ, **order["env"]})
     left = sorted(file for file, time in _times().items() if before.get(file) != time and declared.isdisjoint([file, *file.parents]))
     for file in left:
-        if not os.access(Path(PROJECT, file), os.R_OK):  # An overwritten stand-in.
+        if not Path(PROJECT, file).stat().st_mode & 0o400:  # An overwritten stand-in.
             Path(PROJECT, file).chmod(0o644)
     with tarfile.open(ARCHIVE, "w", dereference=True) as archive:
         for name in [*order["products"], *(map(str, left) if code == 0 else ())]:
