@@ -46,7 +46,7 @@ it('says at once that a job with a network is not repeated, and lets it run', as
   const { shell } = await home({ 'project/go.sh': `${RATE} || sleep 600` });
   await shell('corpgrid tenants set default --allow-host localhost:443');
   const run = await shell(`corpgrid run --allow-host localhost -- sh go.sh 2> ~/log & ${until('continues')}; kill $!; wait; cat ~/log >&2`);
-  expect(run.stderr).toMatch(/^error: .* lacked rate.* the job has a network.* The job continues$/m);
+  expect(run.stderr).toMatch(/^error: .* lacked rate.* the job has a network.*\nthe job continues$/m);
   expect(run.jobs).toHaveLength(1);
 });
 

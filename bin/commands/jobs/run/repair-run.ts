@@ -119,8 +119,10 @@ export class Repairer {
     signal.throwIfAborted();
     if (typeof round.plan !== 'object') {
       round.isErrorShown = true;
-      for (const text of this.#errors()) note(onOneLine(`error: ${text}. The job continues`));
-      return;
+      // An error ends with options, which the user may copy.
+      const errors = this.#errors();
+      for (const text of errors) note(onOneLine(`error: ${text}`));
+      return errors.length > 0 ? note('the job continues') : undefined;
     }
     if (!this.#mayStop()) return note('the repair starts when the long shards without a miss have ended');
     // Nothing interrupts the following steps, so that the job is not left cancelled without its repair.
