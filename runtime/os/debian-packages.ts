@@ -1,3 +1,4 @@
+import { hash } from 'node:crypto';
 import { existsSync, readFileSync } from 'node:fs';
 import { readFile } from 'node:fs/promises';
 import path from 'node:path';
@@ -48,6 +49,11 @@ function parsePackage(paragraph: string): DebianPackage[] {
 export async function installedPackages(root = '/'): Promise<DebianPackage[]> {
   const status = (await readIfPresent(path.join(root, DPKG_STATUS))) ?? '';
   return status.split('\n\n').flatMap(parsePackage);
+}
+
+/** Whether a configuration file is as its package has shipped it. @throws if it or dpkg's database cannot be read */
+export function isShipped(file: string): boolean {
+  return readFileSync(DPKG_STATUS, 'utf8').includes(`\n ${file} ${hash('md5', readFileSync(file))}\n`);
 }
 
 /** Thousands of these small files are read several times faster without the thread pool. */

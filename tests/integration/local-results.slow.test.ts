@@ -33,6 +33,12 @@ describe('gives the local result without a warning', () => {
   });
 });
 
+it('a capture sends an unchanged setting of a package that looks secret', async () => {
+  const command = 'wc -c /etc/chromium.d/apikeys';
+  const run = await (await openProject(grid, { command, flags: '--capture', expected: /apikeys/ })).runOnGrid();
+  expect(run, run.transcript).toMatchObject({ isCorrect: true, warnings: [] });
+});
+
 describe('gives the local result although git ignores a file that it reads', () => {
   it.each(Object.entries(WITH_SEVERAL_FILES))('%s', async (_, program) => {
     const project = await openProject(grid, program, true);

@@ -45,7 +45,9 @@ export async function withConsent(files: CapturedFiles, misses: readonly Differe
   const open = (locations: readonly string[]): string[] => locations.filter((each) => !isPrivate(each));
   const rest = await CapturedFiles.select(base, { ...list, used: open(list.used), listed: open(list.listed), widened: open(list.widened) });
   if (misses.every((miss) => rest.provides(miss) || !files.provides(miss))) return rest;
-  return answer === false ? `you have declined to send ${listed(names)}` : `sending ${listed(names)} needs your consent on a terminal`;
+  return answer === false
+    ? `you have declined to send ${listed(names)}`
+    : `sending ${listed(names)} needs your consent: run the command once on a terminal`;
 }
 
 /** Adds exactly what shards have reported, if the user agrees. `obstacle` says why no trial can confirm it. */

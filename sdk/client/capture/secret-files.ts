@@ -1,6 +1,7 @@
 import { lstatSync } from 'node:fs';
 
 import { ifPossible } from '#runtime/errors.ts';
+import { isShipped } from '#runtime/os/debian-packages.ts';
 
 import { isPackageSource, isSecretFile, startOf } from '../file-rules/secrets.ts';
 import { type FoundFile, foundFile } from '../pack/found-file.ts';
@@ -39,7 +40,8 @@ export class SecretFiles {
     if ((this.cleared.get(location) ?? this.#earlier.get(location)) !== version) {
       // In /etc, a file that not everyone may read is private, whatever it contains.
       const isPrivate = (): boolean => location.startsWith('/etc/') && (lstatSync(location).mode & 0o004) === 0;
-      if (ifPossible(() => isPrivate() || isSecretFile(location, startOf(location), executable)) === true) return true;
+      const isPublic = (): boolean => location.startsWith('/etc/') && ifPossible(() => isShipped(location)) === true;
+      if (ifPossible(() => isPrivate() || (isSecretFile(location, startOf(location), executable) && !isPublic())) === true) return true;
       this.hasRead = true;
     }
     this.cleared.set(location, version);

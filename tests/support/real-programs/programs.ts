@@ -231,7 +231,7 @@ const WITH_TRAPS: Readonly<Record<string, RealProgram>> = {
     output: 'frame0001.png',
     result: 'convert frame0001.png -format "green %[fx:p{0,0}.g > p{0,0}.r], %#" info:',
     expected: /^green 1/,
-    needsOptions: true,
+    asks: true,
   },
   'Python in an active virtual environment': {
     files: { 'n.py': 'import numpy\nprint((numpy.array([200], "uint8") + numpy.int64(100))[0])\n' },
@@ -277,7 +277,7 @@ const WITH_TRAPS: Readonly<Record<string, RealProgram>> = {
     output: 'total.txt',
     result: 'cat total.txt',
     expected: /^42/,
-    needsOptions: true,
+    asks: true,
   },
   'a solver in the home folder': {
     files: {
@@ -314,7 +314,7 @@ const WITH_TRAPS: Readonly<Record<string, RealProgram>> = {
     files: { 'page.html': '<body><script src="page.js"></script>', 'page.js': 'document.body.append(6 * 7)' },
     command: 'chromium --headless --no-sandbox --host-resolver-rules="MAP * ~NOTFOUND" --dump-dom page.html',
     expected: /42<\/body>/,
-    needsOptions: true,
+    asks: true,
   },
 };
 
@@ -325,7 +325,7 @@ const OTHERS: Readonly<Record<string, RealProgram>> = {
     output: 'report.pdf',
     result: 'pdftotext report.pdf -; pdftoppm -r 30 report.pdf | sha256sum',
     expected: /Annual report/,
-    needsOptions: true,
+    asks: true,
   },
   OCRmyPDF: {
     before: 'echo "Invoice number 42" | pandoc -V geometry:a6paper -o ../text.pdf; gs -q -sDEVICE=pdfimage8 -r200 -o scan.pdf ../text.pdf',

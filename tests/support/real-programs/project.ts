@@ -34,8 +34,10 @@ export interface RealProgram {
   readonly result?: string;
   /** Shows that the local run has used its inputs. */
   readonly expected: RegExp;
-  /** The first run fails, and prints the options with which it works. So does one that needs hidden settings, without a terminal to ask. */
+  /** The first run fails, and prints the options with which it works. */
   readonly needsOptions?: true;
+  /** It reads hidden settings in the home folder, so it runs on a terminal, where the user agrees to one question. */
+  readonly asks?: true;
   /** Default: 0. */
   readonly exitCode?: number;
 }
@@ -106,7 +108,10 @@ export async function openProject(grid: Grid, program: RealProgram, isTraced = f
       const out = await temporaryFolder('results');
       const words = [flags, each && `--each ${shellWord(each)}`, output && `--output ${output} --out ${out}`, options, '--', command];
       const line = `run ${words.filter(Boolean).join(' ')}`;
-      const ended = await shell(`${profile}\n${shellWord(process.execPath)} ${shellWord(CORPGRID)} ${line}`);
+      const started = `${shellWord(process.execPath)} ${shellWord(CORPGRID)} ${line}`;
+      const onTerminal = `exec 3>&1; echo y | script -qefc ${shellWord(`${started} >&3 3>&-`)} /dev/null >&2`;
+      const ended = await shell(`${profile}\n${program.asks ? onTerminal : started}`);
+      expect(ended.stderr.match(/\[y\/N]/g) ?? [], ended.stderr).toHaveLength(program.asks ? 1 : 0);
       // The summary on stderr has the end of a failed shard's output.
       const gridResult = await resultOf(ended.code === 0 ? ended.stdout : ended.stderr, out);
       return {
