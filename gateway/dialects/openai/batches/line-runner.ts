@@ -159,7 +159,8 @@ export class LineRunner {
     // The settings apply at the start, but the file may be replaced while the line waits.
     const after = answer.status === 200 ? await this.#find(model) : null;
     const fingerprints = new Set([before, after].flatMap((found) => (found ? fingerprintOf(found) : [])));
-    const [earlier = [], later = []] = [before?.registrations, after?.registrations];
+    const earlier = before?.registrations ?? [];
+    const later = after?.registrations ?? [];
     // If the server was replaced meanwhile, the earlier one may have answered.
     const isOfLater = earlier.length === 0 || later.some((id) => earlier.includes(id));
     const registrations = (isOfLater ? after : before)?.registrations;
