@@ -35,24 +35,31 @@ function onRejection(reason: unknown, promise: Promise<unknown>): void {
 
 type Listener = ((...args: unknown[]) => unknown) & { readonly listener?: Listener };
 
-/** The listener runs as part of the entity that adds it. Like the wrapper of `once`, the result names it in `listener`. */
+type Crash = NonNullable<EntityContext['crash']>;
+
+/** Calls a listener as part of the entity that has added it. */
+function callAsOwner(crash: Crash, call: () => unknown): unknown {
+  if (entityContext.getStore()?.crash === crash) return call();
+  try {
+    return entityContext.run({ crash }, call);
+  } catch (error) {
+    return crash(error);
+  }
+}
+
+/** Like the wrapper of `once`, the result names the listener in `listener`. */
 function owned(emitter: EventEmitter, event: string | symbol, listener: Listener): Listener {
   const { crash } = entityContext.getStore() ?? {};
   if (crash === undefined || typeof listener !== 'function') return listener;
-  function run(this: unknown, ...args: unknown[]): unknown {
+  const run = function (this: unknown, ...args: unknown[]): unknown {
     // The wrapper of `once` cannot find itself among the listeners.
     if (listener.listener !== undefined) emitter.removeListener(event, run);
-    if (entityContext.getStore()?.crash === crash) return listener.apply(this, args);
-    try {
-      return entityContext.run({ ...(crash && { crash }) }, () => listener.apply(this, args));
-    } catch (error) {
-      return crash?.(error);
-    }
-  }
+    return callAsOwner(crash, () => listener.apply(this, args));
+  };
   return Object.assign(run, { listener: listener.listener ?? listener });
 }
 
-function ownListeners(): () => void {
+function ownEmitterListeners(): () => void {
   const originals = (['on', 'addListener', 'prependListener'] as const).map((name) => {
     const add = Reflect.get(EventEmitter.prototype, name);
     EventEmitter.prototype[name] = function (this: EventEmitter, event: string | symbol, listener: Listener) {
@@ -63,9 +70,43 @@ function ownListeners(): () => void {
   return () => void Object.assign(EventEmitter.prototype, Object.fromEntries(originals));
 }
 
+type TargetListener = Parameters<EventTarget['addEventListener']>[1];
+type OwnedTargetListener = ((event: Event) => void) & { crash: Crash };
+
+function ownedByTarget(listener: TargetListener, crash: Crash): OwnedTargetListener {
+  // It returns nothing, because a target reports the rejection of a returned promise in the context of the dispatch.
+  function run(this: unknown, event: Event): void {
+    callAsOwner(run.crash, () => (typeof listener === 'function' ? listener.call(this, event) : listener.handleEvent(event)));
+  }
+  run.crash = crash;
+  return run;
+}
+
+/** A target finds a listener by its identity, so each listener has one wrapper for each target. */
+function ownTargetListeners(): () => void {
+  const add = Reflect.get(EventTarget.prototype, 'addEventListener');
+  const remove = Reflect.get(EventTarget.prototype, 'removeEventListener');
+  const wrappers = new WeakMap<EventTarget, WeakMap<TargetListener, OwnedTargetListener>>();
+  EventTarget.prototype.addEventListener = function (this: EventTarget, type, listener, options) {
+    const { crash } = entityContext.getStore() ?? {};
+    if (crash === undefined || Object(listener) !== listener) return add.call(this, type, listener, options);
+    const known = wrappers.get(this) ?? new WeakMap<TargetListener, OwnedTargetListener>();
+    const wrapper = Object.assign(known.get(listener) ?? ownedByTarget(listener, crash), { crash });
+    wrappers.set(this, known.set(listener, wrapper));
+    add.call(this, type, wrapper, options);
+  };
+  EventTarget.prototype.removeEventListener = function (this: EventTarget, type, listener, options) {
+    const wrapper = wrappers.get(this)?.get(listener);
+    if (wrapper !== undefined) remove.call(this, type, wrapper, options);
+    remove.call(this, type, listener, options);
+  };
+  return () => void Object.assign(EventTarget.prototype, { addEventListener: add, removeEventListener: remove });
+}
+
 /** Until the result is called, an unhandled rejection or a listener's error belongs to the entity that has created the promise or listener. */
 export function attributeStrayErrors(): () => void {
-  const restoreListeners = ownListeners();
+  const restoreEmitters = ownEmitterListeners();
+  const restoreTargets = ownTargetListeners();
   const stop = promiseHooks.onInit((promise) => {
     const owner = entityContext.getStore();
     if (owner?.crash !== undefined) void new OwnedPromise(promise, owner);
@@ -73,7 +114,8 @@ export function attributeStrayErrors(): () => void {
   process.on('unhandledRejection', onRejection);
   return () => {
     stop();
-    restoreListeners();
+    restoreEmitters();
+    restoreTargets();
     process.off('unhandledRejection', onRejection);
   };
 }

@@ -48,3 +48,41 @@ it('lets an entity list and remove its listeners, and catch their errors', async
   });
   expect(await run('one')).toEqual([true, [], 1]);
 });
+
+it.for([
+  ['function', () => JSON.parse('{')],
+  ['object', { handleEvent: () => JSON.parse('{') }],
+] as const)('crashes the entity that has added a failing %s to an EventTarget, and not the one that dispatches', async ([, listener]) => {
+  const bus = new EventTarget();
+  const heard: boolean[] = [];
+  const { run, logged } = await members({
+    faulty: () => bus.addEventListener('news', listener),
+    sound: () =>
+      bus.addEventListener('news', function (this: unknown) {
+        heard.push(this === bus);
+      }),
+    publisher: () => bus.dispatchEvent(new Event('news')),
+  });
+  await run('faulty');
+  await run('sound');
+  expect([await run('publisher'), heard, logged]).toEqual([true, [true], [expect.stringContaining('crashed between turns: SyntaxError')]]);
+});
+
+it('adds a listener to an EventTarget once, and removes it by name, by signal or after one event', async () => {
+  const bus = new EventTarget();
+  const heard: string[] = [];
+  const hear = (event: Event): void => void heard.push(event.type);
+  const { run } = await members({
+    one() {
+      const controller = new AbortController();
+      for (const type of 'aab') bus.addEventListener(type, hear);
+      bus.addEventListener('c', hear, { signal: controller.signal });
+      bus.addEventListener('d', hear, { once: true });
+      bus.removeEventListener('b', hear);
+      controller.abort();
+      for (const type of 'abcdd') bus.dispatchEvent(new Event(type));
+      return heard;
+    },
+  });
+  expect(await run('one')).toEqual(['a', 'd']);
+});
