@@ -32,19 +32,19 @@ const FILES = {
 import json, corpgrid, model
 def look():
     import importlib.metadata, os, sys, _cffi_backend, from_git, lab, markupsafe, pycparser, six
-    versions = [importlib.metadata.version(name) for name in ("numpy", "contourpy", "markupsafe", "six", "corpgrid-test-lab")]
+    versions = [importlib.metadata.version(name) for name in ("numpy", "nptyping", "markupsafe", "six", "corpgrid-test-lab")]
     return [list(sys.version_info[:2]), versions, [pycparser.WHO, lab.WHO, from_git.WHO], model.mean([1, 2])]
 with corpgrid.Executor() as grid:
     files = grid.submit(lambda: sorted(name for name in __import__("os").listdir() if name != "__pycache__")).result()
     missing = str(grid.submit(__import__, "native").exception())
     print(json.dumps({"here": look(), "there": grid.submit(look).result(), "files": files, "missing": missing}))`,
-  // No string of this program names the package orjson.
+  // No string of this program names the package ujson.
   'hidden.py': `
 import multiprocessing, corpgrid
-name = "nosjro"[::-1]
+name = "nosju"[::-1]
 def optional():
     try:
-        return __import__(name).dumps([1]).decode()
+        return __import__(name).dumps([1])
     except Exception:
         return "absent"
 def in_child():
@@ -53,6 +53,21 @@ def in_child():
 for call, options in (optional, {}), (in_child, {"durable": False}), (int, {"initializer": __import__, "initargs": (name,)}):
     with corpgrid.Executor(**options) as grid:
         print(grid.submit(call).result())`,
+  '../library/optional.py': 'import importlib.util\nFAST = bool(importlib.util.find_spec("native"))\ndef speed(): return FAST',
+  '../library/tables/__init__.py': 'import os\ndef count(): return len([n for n in os.listdir(__path__[0]) if n.endswith(".bin")])',
+  '../library/tables/large.bin': '0'.repeat(2 ** 25 + 1),
+  'fallback.py': `
+import sys, corpgrid
+sys.path.append("../library")
+import optional, tables
+def guarded():
+    try:
+        import native
+    except ImportError:
+        return "fallback"
+for call in guarded, optional.speed, tables.count:
+    with corpgrid.Executor(1) as grid:
+        print(type(grid.submit(call).exception()).__name__, grid.submit(int).exception() is None)`,
   'more.py': `
 import corpgrid
 with corpgrid.Executor(pip=["six==1.17.0", "cffi"]) as grid:
@@ -77,9 +92,9 @@ beforeAll(async () => {
   execFileSync('sh', ['-c', commit], { cwd: path.join(folder, 'sources/git') });
   venv = await createVenv(folder);
   const sources = [PYTHON_CLIENT, './sources/fork', './sources/native', '-e', './sources/lab', `git+file://${folder}/sources/git`];
-  await venv.install('--no-compile', 'numpy==2.1.3', 'cffi', 'orjson', 'six==1.16.0', ...sources);
+  await venv.install('--no-compile', 'numpy==2.5.2', 'cffi', 'ujson', 'six==1.16.0', ...sources);
   // This version asks for a NumPy below 2.
-  await venv.install('--no-deps', '--only-binary', ':all:', 'contourpy==1.2.0');
+  await venv.install('--no-deps', '--only-binary', ':all:', 'nptyping==2.5.0');
 });
 afterAll(() => grid.end());
 
@@ -88,18 +103,23 @@ it('workers get the client’s packages and modules, and no private name is look
   const { here, there, files, missing } = JSON.parse(stdout) as Record<string, unknown>;
   expect(there).toEqual(here);
   expect(here).toMatchObject({ 2: ['fork', 'editable', 'git'], 3: 1.5 });
-  expect(files).toEqual(['.env', '.venv', 'data.csv', 'hidden.py', 'main.py', 'model.py', 'more.py', 'sources']);
-  expect(stderr).toContain('corpgrid-test-native 7: it has compiled code, and it is installed from a folder');
-  expect(missing).toContain('corpgrid-test-native was not sent to the workers');
-  expect(await locks()).toEqual([expect.stringContaining('numpy==2.1.3')]);
+  expect(files).toEqual(['.env', '.venv', 'data.csv', 'fallback.py', 'hidden.py', 'main.py', 'model.py', 'more.py', 'sources']);
+  expect(stderr).not.toMatch(/warning/i);
+  expect(missing).toContain('corpgrid-test-native was not sent to the workers: it has compiled code, and it is installed from a folder');
+  expect(await locks()).toEqual([expect.stringContaining('numpy==2.5.2')]);
   expect((await locks()).join()).not.toMatch(/pycparser|corpgrid/);
 });
 
 it('a package that the program does not import is left out of the build, until a call needs it', async () => {
-  expect((await locks()).join()).not.toContain('orjson');
+  expect((await locks()).join()).not.toContain('ujson');
   const { stdout, stderr } = await run('hidden.py');
   expect(stdout).toBe('[1]\n0\n0\n');
   expect(stderr).toContain('a call needs a package that the program had not imported');
+});
+
+it('a call raises if it goes on without a private package, or without the data of a package', async () => {
+  const { stdout } = await run('fallback.py');
+  expect(stdout.trim().split('\n')).toEqual(['NotReproducibleError True', 'NotReproducibleError False', 'NotReproducibleError True']);
 });
 
 it('`pip` replaces the version of an installed package', async () => {

@@ -68,7 +68,7 @@ class NotReproducibleError(GridError):
 
 
 class NotReproducibleWarning(UserWarning):
-    """The workers will lack packages or modules of the client. The message names each, and the reason."""
+    """The workers of a workflow will lack packages or modules of the client. The message names each, and the reason."""
 
 
 class OutputError(GridError):

@@ -75,7 +75,13 @@ class Session:
         with self._lock:
             self._modules = set(sys.modules)
             self.environment = describe(
-                self.connection, pip=options.pip, conda=options.conda, gpu=options.gpus > 0, systems=options.systems, defers=self.defers
+                self.connection,
+                pip=options.pip,
+                conda=options.conda,
+                gpu=options.gpus > 0,
+                systems=options.systems,
+                defers=self.defers,
+                warns=False,
             )
             own, top = self.environment.own_files, self.packer.top
             self._changes.note_sent(own)
@@ -89,7 +95,9 @@ class Session:
             if versions:
                 listed = pickle.dumps([(name, modified, _private_mode(files[name])) for name, (_, modified, _) in versions.items()], 5)
                 bundles.insert(0, {"object": upload_file_set(self.connection, {TIMES_FILE: listed})})
-            shared = Setup(layout, settings, [*self._changes.variables.items()], top.source if top else None, options.background)
+            variables = [*self._changes.variables.items()]
+            absent = sorted(self.environment.absent.items())
+            shared = Setup(layout, settings, variables, top.source if top else None, options.background, absent)
             setup = {SETUP_FILE: pickle.dumps(shared, 5)}
             setup |= {} if options.initializer is None else {INITIALIZER_FILE: options.initializer}
             bundles.append({"object": upload_file_set(self.connection, setup)})

@@ -68,8 +68,9 @@ def describe(
     gpu: bool = False,
     systems: Sequence[str] = (),
     defers: bool = False,
+    warns: bool = True,
 ) -> Environment:
-    """Uploads the files that the workers need, and warns with NotReproducibleWarning of what they will lack.
+    """Uploads the files that the workers need. If it `warns`, a NotReproducibleWarning names what they will lack.
 
     `pip` and `conda` add packages, or replace the installed ones of the same names. The job runs `python -m corpgrid._worker`. With
     `defers`, the caller must handle `Outcome.NEEDS_PACKAGES`.
@@ -78,9 +79,9 @@ def describe(
     is_plain = not (given.packages or given.constraints or from_conda or gpu or set(systems) - {"linux"})
     built, is_alike = built_environments(connection, _python_package([])) if is_plain else ([], False)
     plan = make_plan(given.packages, from_conda, given.constraints, built, is_alike, systems, defers)
-    if plan.problems:
+    if warns and plan.problems:
         lines = "".join(f"\n  {name}: {why}" for name, why in sorted(plan.problems.items()))
-        fix = 'Calls that import one of them will fail. If the grid\'s own index has it, name it: Executor(pip=["NAME==VERSION"]).'
+        fix = 'Code that imports one of them will fail. If the grid\'s own index has it, name it: Executor(pip=["NAME==VERSION"]).'
         warnings.warn(f"the workers will not have:{lines}\n{fix}", NotReproducibleWarning, stacklevel=2)
     loaded = loaded_sources()
     stubs = {f"{module}/__init__.py": STUB for module in plan.stubs}

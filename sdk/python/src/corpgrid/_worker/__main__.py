@@ -19,6 +19,7 @@ from .output import Output
 from .processes import WORKER_VARIABLE
 from .restart import Processes
 from .times import set_times
+from .withheld import withhold_modules
 
 _SIZES = struct.Struct("<II")
 
@@ -53,6 +54,7 @@ def main(result_limit: str, results: str) -> None:
     folder = WorkFolder(setup.layout)
     script.install(setup.top, folder.script)
     background.watch(setup.allows_background)
+    withhold_modules(dict(setup.absent_modules))
     unfinished = processes.fork(output)
     # The sandbox recognizes the listing of an import only if this process has made the folder's finder.
     for name in (top, os.getcwd()):

@@ -206,6 +206,8 @@ class Setup(NamedTuple):
     """The client's environment variables. True stands for a withheld one."""
     top: TopSource | None = None
     allows_background: bool = False
+    absent_modules: Sequence[tuple[str, str]] = ()
+    """The modules that only the client has, each with the reason."""
 
 
 STUB_MARK = ".stub-imported"
