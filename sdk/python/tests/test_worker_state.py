@@ -393,6 +393,21 @@ def test_a_global_that_was_not_sent_is_not_taken_for_missing(tmp_path: Path) -> 
     assert results == ["3", "6", "['Rule']"]
 
 
+def test_a_changed_global_that_no_later_call_uses_keeps_the_state_of_the_worker(tmp_path: Path) -> None:
+    script = """
+        count = 0
+        for n in range(150):
+            exec(f"RATE{n} = 1\\ndef early{n}(seen=[]): return RATE{n}")
+            exec(f"def late{n}(seen=[]):\\n global count; count += 1; return count")
+        with grid() as pool:
+            for n in range(150):
+                pool.submit(lambda f: f(), globals()[f"early{n}"]).result()
+                globals()[f"RATE{n}"] = 2
+            print([pool.submit(globals()[f"late{n}"]).result() for n in range(150)])
+    """
+    assert run(tmp_path, script) == [str([*range(1, 151)])]
+
+
 def test_sizes_do_not_hide_shared_objects(tmp_path: Path) -> None:
     script = """
         inner = []

@@ -31,7 +31,7 @@ from ._worker.withheld import OWN_OBJECT
 Piece = bytes | memoryview
 
 _first_sent: dict[Key, tuple[set[int], dict[Key, tuple[int | None, int | None]]]] = {}
-"""The ids of a global's objects, and its partners with the ids of both values. An id that was reused only adds a needless partner."""
+"""The ids of a global's objects, and its partners with the ids of both values. Another object may have one of the ids by now."""
 _last_pairs: tuple[object, list[tuple[Key, Key]]] = None, []
 
 
@@ -110,14 +110,22 @@ def _sharing_pairs(found: dict[Key, Global]) -> list[tuple[Key, Key]]:
     return last[1]
 
 
-def _partners_of(found: Global) -> list[Key]:
+def _still_holds(key: Key, objects: set[int], dump: Dumper, top: Top | None) -> bool:
+    """Whether the global has one of these live objects. A false partner could restart a worker, and so lose its state."""
+    with contextlib.suppress(UnpicklableError):
+        return _id_of(key) is not None and not objects.isdisjoint(_dump_alone(key, dump, top).pickler.memo.copy())
+    return False
+
+
+def _partners_of(found: Global, dump: Dumper, top: Top | None) -> list[Key]:
     """The globals that shared an object with this one when it was first sent. They travel with it, even if a call uses only one."""
     key = found.key
     if key not in _first_sent and found.can_share:
         memo = found.alone.pickler.memo.copy()
         objects = {each for each, (_, value) in memo.items() if type(value) is not str and _has_identity(value)}
         partners = [(key[0], name) for name, value in list(vars(sys.modules[key[0]]).items()) if id(value) in objects and name[0] != "_"]
-        partners += [other for other, (others, _) in list(_first_sent.items()) if not objects.isdisjoint(others) and _id_of(other)]
+        candidates = [other for other, (others, _) in list(_first_sent.items()) if not objects.isdisjoint(others)]
+        partners += [other for other in candidates if _still_holds(other, objects, dump, top)]
         _first_sent[key] = objects, {other: (_id_of(key), _id_of(other)) for other in partners if other != key}
     known = _first_sent.get(key)
     return [other for other, ids in known[1].items() if ids == (_id_of(key), _id_of(other))] if known else []
@@ -248,7 +256,7 @@ def gather(needs: Sequence[Key], dump: Dumper, top: Top | None) -> list[Group]:
             value = _value_of(key)
             is_object = not is_atom(value) and not isinstance(value, type | types.FunctionType | CachedFunction)
             new = found[key] = Global(key, origin_of(value) if is_object else None, _dump_alone(key, dump, top))
-            waiting += (*new.alone.pickler.needs(), *_partners_of(new), *_held_by(new, top))
+            waiting += (*new.alone.pickler.needs(), *_partners_of(new, dump, top), *_held_by(new, top))
     sent_globals.update(found)
     groups: dict[Key, list[Key]] = {key: [key] for key in found}
 
