@@ -1,4 +1,4 @@
-import { EventEmitter } from 'node:events';
+import { EventEmitter, getEventListeners } from 'node:events';
 import { promiseHooks } from 'node:v8';
 
 import { type EntityContext, entityContext } from './entity-context.ts';
@@ -71,34 +71,31 @@ function ownEmitterListeners(): () => void {
 }
 
 type TargetListener = Parameters<EventTarget['addEventListener']>[1];
-type OwnedTargetListener = ((event: Event) => void) & { crash: Crash };
 
-function ownedByTarget(listener: TargetListener, crash: Crash): OwnedTargetListener {
+function ownedByTarget(listener: TargetListener): TargetListener {
+  const { crash } = entityContext.getStore() ?? {};
+  if (crash === undefined || Object(listener) !== listener) return listener;
   // It returns nothing, because a target reports the rejection of a returned promise in the context of the dispatch.
-  function run(this: unknown, event: Event): void {
-    callAsOwner(run.crash, () => (typeof listener === 'function' ? listener.call(this, event) : listener.handleEvent(event)));
-  }
-  run.crash = crash;
-  return run;
+  const run = function (this: unknown, event: Event): void {
+    callAsOwner(crash, () => (typeof listener === 'function' ? listener.call(this, event) : listener.handleEvent(event)));
+  };
+  return Object.assign(run, { listener });
 }
 
-/** A target finds a listener by its identity, so each listener has one wrapper for each target. */
+/** The listener or its wrapper, if the target has it. A target compares listeners by their identity. */
+function addedTo(target: EventTarget, type: string, listener: TargetListener): TargetListener | undefined {
+  const added = getEventListeners(target, type) as (TargetListener & { readonly listener?: unknown })[];
+  return added.find((each) => each === listener || each.listener === listener);
+}
+
 function ownTargetListeners(): () => void {
   const add = Reflect.get(EventTarget.prototype, 'addEventListener');
   const remove = Reflect.get(EventTarget.prototype, 'removeEventListener');
-  const wrappers = new WeakMap<EventTarget, WeakMap<TargetListener, OwnedTargetListener>>();
   EventTarget.prototype.addEventListener = function (this: EventTarget, type, listener, options) {
-    const { crash } = entityContext.getStore() ?? {};
-    if (crash === undefined || Object(listener) !== listener) return add.call(this, type, listener, options);
-    const known = wrappers.get(this) ?? new WeakMap<TargetListener, OwnedTargetListener>();
-    const wrapper = Object.assign(known.get(listener) ?? ownedByTarget(listener, crash), { crash });
-    wrappers.set(this, known.set(listener, wrapper));
-    add.call(this, type, wrapper, options);
+    add.call(this, type, addedTo(this, type, listener) ?? ownedByTarget(listener), options);
   };
   EventTarget.prototype.removeEventListener = function (this: EventTarget, type, listener, options) {
-    const wrapper = wrappers.get(this)?.get(listener);
-    if (wrapper !== undefined) remove.call(this, type, wrapper, options);
-    remove.call(this, type, listener, options);
+    remove.call(this, type, addedTo(this, type, listener) ?? listener, options);
   };
   return () => void Object.assign(EventTarget.prototype, { addEventListener: add, removeEventListener: remove });
 }

@@ -56,16 +56,17 @@ for call, options in (optional, {}), (in_child, {"durable": False}), (int, {"ini
   '../library/optional.py': 'import importlib.util\nFAST = bool(importlib.util.find_spec("native"))\ndef speed(): return FAST',
   '../library/tables/__init__.py': 'import os\ndef count(): return len([n for n in os.listdir(__path__[0]) if n.endswith(".bin")])',
   '../library/tables/large.bin': '0'.repeat(2 ** 25 + 1),
+  '../library/optional_call.py': 'def guarded():\n  try: import native\n  except ImportError: return "fallback"',
   'fallback.py': `
-import sys, corpgrid
+import multiprocessing, sys, corpgrid
 sys.path.append("../library")
-import optional, tables
-def guarded():
-    try:
-        import native
-    except ImportError:
-        return "fallback"
-for call in guarded, optional.speed, tables.count:
+import optional, optional_call, tables
+def in_child():
+    with multiprocessing.get_context("fork").Pool(1) as pool:
+        return pool.apply(optional_call.guarded)
+def failing():
+    return optional_call.guarded() + 1
+for call in optional_call.guarded, in_child, failing, tables.count, optional.speed:
     with corpgrid.Executor(1) as grid:
         print(type(grid.submit(call).exception()).__name__, grid.submit(int).exception() is None)`,
   'more.py': `
@@ -119,7 +120,7 @@ it('a package that the program does not import is left out of the build, until a
 
 it('a call raises if it goes on without a private package, or without the data of a package', async () => {
   const { stdout } = await run('fallback.py');
-  expect(stdout.trim().split('\n')).toEqual(['NotReproducibleError True', 'NotReproducibleError False', 'NotReproducibleError True']);
+  expect(stdout.trim().split('\n')).toEqual([...Array(4).fill('NotReproducibleError True'), 'NotReproducibleError False']);
 });
 
 it('`pip` replaces the version of an installed package', async () => {

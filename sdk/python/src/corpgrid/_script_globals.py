@@ -5,6 +5,7 @@ Globals that share an object, or refer to each other's definitions, are pickled 
 
 import contextlib
 import enum
+import functools
 import graphlib
 import itertools
 import logging
@@ -110,22 +111,18 @@ def _sharing_pairs(found: dict[Key, Global]) -> list[tuple[Key, Key]]:
     return last[1]
 
 
-def _still_holds(key: Key, objects: set[int], dump: Dumper, top: Top | None) -> bool:
-    """Whether the global has one of these live objects. A false partner could restart a worker, and so lose its state."""
-    with contextlib.suppress(UnpicklableError):
-        return _id_of(key) is not None and not objects.isdisjoint(_dump_alone(key, dump, top).pickler.memo.copy())
-    return False
+def _partners_of(found: Global, objects_now: Callable[[Key], Collection[int]]) -> list[Key]:
+    """The globals that shared an object with this one when it was first sent. They travel with it, even if a call uses only one.
 
-
-def _partners_of(found: Global, dump: Dumper, top: Top | None) -> list[Key]:
-    """The globals that shared an object with this one when it was first sent. They travel with it, even if a call uses only one."""
+    `objects_now` confirms them by live objects, because a false partner could restart a worker, and so lose its state.
+    """
     key = found.key
     if key not in _first_sent and found.can_share:
         memo = found.alone.pickler.memo.copy()
         objects = {each for each, (_, value) in memo.items() if type(value) is not str and _has_identity(value)}
         partners = [(key[0], name) for name, value in list(vars(sys.modules[key[0]]).items()) if id(value) in objects and name[0] != "_"]
         candidates = [other for other, (others, _) in list(_first_sent.items()) if not objects.isdisjoint(others)]
-        partners += [other for other in candidates if _still_holds(other, objects, dump, top)]
+        partners += [other for other in candidates if not objects.isdisjoint(objects_now(other))]
         _first_sent[key] = objects, {other: (_id_of(key), _id_of(other)) for other in partners if other != key}
     known = _first_sent.get(key)
     return [other for other, ids in known[1].items() if ids == (_id_of(key), _id_of(other))] if known else []
@@ -251,12 +248,20 @@ def gather(needs: Sequence[Key], dump: Dumper, top: Top | None) -> list[Group]:
     """These globals and those that they need, in the order in which a worker loads them."""
     found: dict[Key, Global] = {}
     waiting = list(needs)
+    alone = functools.cache(functools.partial(_dump_alone, dump=dump, top=top))
+
+    @functools.cache
+    def objects_now(key: Key) -> set[int]:
+        with contextlib.suppress(UnpicklableError):
+            return set(alone(key).pickler.memo.copy() if _id_of(key) else ())
+        return set()
+
     for key in waiting:
         if key not in found and _id_of(key) is not None:
             value = _value_of(key)
             is_object = not is_atom(value) and not isinstance(value, type | types.FunctionType | CachedFunction)
-            new = found[key] = Global(key, origin_of(value) if is_object else None, _dump_alone(key, dump, top))
-            waiting += (*new.alone.pickler.needs(), *_partners_of(new, dump, top), *_held_by(new, top))
+            new = found[key] = Global(key, origin_of(value) if is_object else None, alone(key))
+            waiting += (*new.alone.pickler.needs(), *_partners_of(new, objects_now), *_held_by(new, top))
     sent_globals.update(found)
     groups: dict[Key, list[Key]] = {key: [key] for key in found}
 

@@ -72,17 +72,18 @@ it('adds a listener to an EventTarget once, and removes it by name, by signal or
   const bus = new EventTarget();
   const heard: string[] = [];
   const hear = (event: Event): void => void heard.push(event.type);
+  bus.addEventListener('e', hear);
   const { run } = await members({
     one() {
       const controller = new AbortController();
-      for (const type of 'aab') bus.addEventListener(type, hear);
+      for (const type of 'aabe') bus.addEventListener(type, hear);
       bus.addEventListener('c', hear, { signal: controller.signal });
       bus.addEventListener('d', hear, { once: true });
       bus.removeEventListener('b', hear);
       controller.abort();
-      for (const type of 'abcdd') bus.dispatchEvent(new Event(type));
+      for (const type of 'abcdde') bus.dispatchEvent(new Event(type));
       return heard;
     },
   });
-  expect(await run('one')).toEqual(['a', 'd']);
+  expect(await run('one')).toEqual(['a', 'd', 'e']);
 });

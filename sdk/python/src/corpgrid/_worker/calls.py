@@ -211,6 +211,8 @@ class Runner:
                     break
                 except Exception as error:
                     if (retries := retries - 1) < 0:
+                        if not isinstance(error, ImportError | GridError):
+                            raise_if_caught()  # The program's fallback may have failed.
                         raise
                     print(f"corpgrid: a call raised {type(error).__name__}, and is tried again", file=sys.stderr)
             del args, kwargs, in_function, in_arguments

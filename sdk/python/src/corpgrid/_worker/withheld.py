@@ -9,6 +9,7 @@ from typing import Any, NoReturn
 
 from .._errors import NotReproducibleError
 from .objects import is_own_module
+from .processes import WORKER_VARIABLE
 
 SECRET_FIX = 'Give it to the job with Executor(job={"secrets": [...]}), or if it is no secret, pass it as an argument.'
 OWN_OBJECT = "own"
@@ -109,14 +110,18 @@ def withhold_modules(reasons: Mapping[str, str]) -> None:
     """The import fails as usual, but the program's own code cannot go on without the module. Libraries try many optional ones."""
 
     def find_spec(name: str, *_: object) -> None:
-        if name not in reasons:
+        # Other packages may have brought the namespace.
+        is_in_namespace = getattr(sys.modules.get(name.rpartition(".")[0]), "__file__", "") is None
+        if (reason := reasons.get(name) or reasons.get(name.partition(".")[0] if is_in_namespace else name)) is None:
             return
         frame = sys._getframe(1)
         while frame.f_back and str(frame.f_globals.get("__name__")).split(".")[0] in ("importlib", "_frozen_importlib"):
             frame = frame.f_back
         if not _is_own(frame):
             return
-        refusal = f"The program has gone on without the module {name}. {reasons[name]}", "Make it available, or remove the import."
+        refusal = f"The program has gone on without the module {name}. {reason}", "Make it available, or remove the import."
+        if os.environ.get(WORKER_VARIABLE) != str(os.getpid()):  # No call would see what a forked child has noted.
+            raise NotReproducibleError("NOT_SENT", refusal[0], fix=refusal[1])
         _refused[:] = [refusal]
         if frame.f_code.co_name == "<module>":
             _refused_at_import[str(frame.f_globals.get("__name__"))] = refusal
