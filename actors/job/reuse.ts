@@ -133,7 +133,8 @@ export function inputKeys(spec: JobSpec, objects: Services['objects']): (index: 
     const row = rows && (await rows.row(index));
     const file = isFile && [row?.path, row?.executable === true, row?.extract === true, ...(row?.mode === undefined ? [] : [row.mode])];
     const input = [row?.text, row?.data?.sha256, inputOf(spec, index)?.sha256, row?.timeOrder, ...(row?.folderModes ?? []), ...sources];
-    return sha256Hex(Buffer.from(JSON.stringify(['array' in shards, [...parametersOf(spec, index, row)], file, input])));
+    const key = ['array' in shards, [...parametersOf(spec, index, row)], file, input, ...(row?.links ?? [])];
+    return sha256Hex(Buffer.from(JSON.stringify(key)));
   };
 }
 

@@ -1,13 +1,25 @@
-import { splitCaptured } from '#agent/drivers/process/captured-layers.ts';
+import path from 'node:path';
+
+import type { Layer, LeftFiles } from '#agent/drivers/driver.ts';
+import { below, splitCaptured } from '#agent/drivers/process/captured-layers.ts';
 import { type Capture, OUTER_OUTPUTS } from '#contract/environments/capture.ts';
 
 import type { Search } from './find-outputs.ts';
+
+function movedTo(folder: string, layer: Layer): Layer {
+  const entries = layer.entries.map((entry) => ({ ...entry, path: `${folder}/${entry.path}` }));
+  return { ...layer, entries, timeOf: (name) => layer.timeOf?.(name.slice(folder.length + 1)) };
+}
 
 /**
  * The searches for the outputs of a command with a local view: in its working directory, and in the folder `outside` with its other writes. `prefix`
  * precedes the found names in the result.
  */
-export function capturedSearches(search: Search, capture: Capture, outside: string | undefined): { search: Search; prefix: string }[] {
+export function capturedSearches(
+  search: Search & Pick<LeftFiles, 'linked'>,
+  capture: Capture,
+  outside: string | undefined,
+): { search: Search; prefix: string }[] {
   const { layers, work, links, standIns } = splitCaptured(
     search.layers,
     { ...capture, hasOuterFiles: capture.hasOuterFiles ?? capture.hasOuterNames },
@@ -15,16 +27,24 @@ export function capturedSearches(search: Search, capture: Capture, outside: stri
   );
   const prefix = `${OUTER_OUTPUTS}/`;
   const outer = (capture.hasOuterOutputs && search.patterns?.filter((pattern) => pattern.startsWith(prefix))) || [];
+  const { linked } = search;
+  const inWork = linked ? [...work.filter(({ isOwn }) => !isOwn), links, below(linked.layer, capture.workdir.slice(1))] : [...work, links];
+  const toRoot = path.relative(search.workdir, outside ?? '');
+  const ofRoot = layers.concat(linked?.layer ?? []);
+  const outerInputs = linked?.outerTargets.size ? ofRoot.map((layer) => movedTo(toRoot, layer)) : [];
+  const nameOf = (location: string): string =>
+    location.startsWith(`${capture.workdir}/`) ? location.slice(capture.workdir.length + 1) : toRoot + location;
+  const outerTargets = new Map(linked?.outerTargets.entries().map(([link, target]) => [nameOf(link), nameOf(target)]));
   const inner: Search = {
     ...search,
-    layers: [...work, links],
+    layers: [...outerInputs, ...inWork],
     patterns: search.patterns?.filter((pattern) => !outer.includes(pattern)),
-    captured: { hidden: standIns },
+    captured: { hidden: [...standIns, ...outerInputs], outerTargets },
   };
   if (outside === undefined || outer.length === 0) return [{ search: inner, prefix: '' }];
   const patterns = outer.map((pattern) => pattern.slice(prefix.length));
   // An input that is missing in `outside` has only not been written to.
-  const beside: Search = { workdir: outside, seenAs: [''], layers, patterns, captured: { isOutside: true, hidden: layers } };
+  const beside: Search = { workdir: outside, seenAs: [''], layers: ofRoot, patterns, captured: { isOutside: true, hidden: ofRoot } };
   return [
     { search: inner, prefix: '' },
     { search: beside, prefix },

@@ -2,7 +2,7 @@ import path from 'node:path';
 
 import type { Paced } from '#agent/bulk/paced.ts';
 import { MIN_PART_BYTES } from '#agent/bundle/output-parts.ts';
-import type { Collecting } from '#agent/drivers/driver.ts';
+import type { Collecting, LeftFiles } from '#agent/drivers/driver.ts';
 import { raiseAdvice } from '#agent/drivers/limit-reasons.ts';
 import { quoted } from '#agent/drivers/one-line.ts';
 import { sizeText } from '#contract/data/size-text.ts';
@@ -20,7 +20,7 @@ import { capturedSearches } from './captured-outputs.ts';
 import { findOutputs, type Found, type FoundFile, type Refuse, refuseUnread, type Search } from './find-outputs.ts';
 import { type OutputEntry, writeFileSet } from './write-file-set.ts';
 
-export interface Collection extends Search, Partial<Collecting> {
+export interface Collection extends Search, Partial<Collecting>, Pick<LeftFiles, 'linked'> {
   readonly maxBytes: number;
   /** For a command with a local view. See `TreeFiles.outside`. */
   readonly capture?: Capture | undefined;

@@ -1,5 +1,5 @@
 import { isUtf8 } from 'node:buffer';
-import { type Dirent, lstatSync, readdirSync, readlinkSync, type Stats } from 'node:fs';
+import { type Dirent, lstatSync, readdirSync, readlinkSync, realpathSync, type Stats } from 'node:fs';
 import { readdir } from 'node:fs/promises';
 import path from 'node:path';
 
@@ -8,6 +8,7 @@ import { CACHE_TAGS } from '#agent/drivers/process/working-directory.ts';
 import { isStandIn, type TreeFiles } from '#agent/sandbox/process-tree.ts';
 import { STAND_INS } from '#contract/environments/capture.ts';
 import { PROJECT_FOLDER } from '#contract/environments/built-environment.ts';
+import { ifPossible } from '#runtime/errors.ts';
 import { type FileEntry, modeOf, type ResultEntry, withMode } from '#runtime/files/file-entry.ts';
 import { MAX_FILE_SET_ENTRIES } from '#runtime/files/file-set.ts';
 import { escapeGlob, globMatcher, literalOf, literalStartOf } from '#runtime/files/glob.ts';
@@ -32,8 +33,15 @@ export interface Search extends Pick<TreeFiles, 'workdir' | 'seenAs' | 'changes'
   readonly restored?: Layer | undefined;
   /** A session's last save leaves its large files to the result, wherever they are. */
   readonly keepsCaches?: boolean;
-  /** With a local view: whether the search is outside the working directory, and those of `layers` that the sandbox need not have shown. */
-  readonly captured?: { readonly isOutside?: true; readonly hidden: readonly Layer[] };
+  /** With a local view. */
+  readonly captured?: {
+    /** The search is outside the working directory. */
+    readonly isOutside?: true;
+    /** Those of `layers` that the sandbox need not have shown. */
+    readonly hidden: readonly Layer[];
+    /** The shard's own links that lead out of `workdir`, with their ends. Each stands for what it leads to. Paths start at `workdir`. */
+    readonly outerTargets?: ReadonlyMap<string, string>;
+  };
 }
 
 export interface FoundFile {
@@ -177,7 +185,7 @@ class OutputFinder {
     const location = path.join(workdir, real, '/');
     const stats = lstatSync(location);
     const inputs = input?.type === 'folder' ? input : undefined;
-    const upper = inputs && changes && path.join(changes, real);
+    const upper = inputs && changes && !real.startsWith('../') && path.join(changes, real);
     const upperStats = upper ? lstatSync(upper, { throwIfNoEntry: false }) : undefined;
     const written = upper && upperStats ? await listFolder(upper, upperStats) : [];
     const changed = upper ? new Set(written.map((entry) => entry.name)) : undefined;
@@ -224,7 +232,7 @@ class OutputFinder {
     return this.#restored.size > 0 || this.#named.values().some((name) => name.startsWith(join(folder, '')));
   }
 
-  async #visitEntry(place: Place, entry: Dirent, input: Input): Promise<void> {
+  async #visitEntry(place: Place, entry: Dirent | Stats, input: Input): Promise<void> {
     const { name, real } = place;
     if (entry.isDirectory()) return this.#visitFolder(place, input);
     if (input?.type === 'folder' && name === real) this.#addDeletedIn(place, input, new Set());
@@ -260,12 +268,22 @@ class OutputFinder {
   async #visitLink(place: Place, input: Input): Promise<void> {
     const { name, real } = place;
     const isNamed = this.#named.has(name);
-    if (!isWanted(place) && !isNamed) return;
+    const outer = this.#search.captured?.outerTargets?.get(real);
+    if (!isWanted(place) && !isNamed && outer === undefined) return;
     const bytes = readlinkSync(path.join(this.#search.workdir, real), 'buffer');
     const target = bytes.toString().replaceAll(path.sep, '/');
+    if (outer !== undefined && input?.type === 'link' && input.target === target) return this.#visitOuter({ ...place, real: outer });
     if (input?.type === 'link' && input.target === target && (!isNamed || target === STAND_INS)) return;
     if (isUtf8(bytes)) this.#links.push({ place, target });
     else this.#refuse(name, 'is a symbolic link to a name that is not UTF-8', 'remove it');
+  }
+
+  /** The command may have removed the target, or put a link on the way to it. */
+  async #visitOuter(place: Place): Promise<void> {
+    const location = path.join(this.#search.workdir, place.real);
+    if (ifPossible(() => realpathSync(location)) !== location) return;
+    const input = this.#inputs.at(path.posix.dirname(place.real))?.get(path.posix.basename(place.real));
+    return this.#visitEntry(place, lstatSync(location), input);
   }
 
   /** A link stays one, unless patterns have left out its target. It then stands for what it leads to. */

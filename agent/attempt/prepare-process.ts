@@ -122,7 +122,7 @@ export async function keepWorkerFiles(order: ProcessSpec, place: ProcessContext,
 }
 
 export function preparedProcessOf(
-  { argv, env, outputs: patterns, changes, okExitCodes, cores, gpus, build }: Omit<ProcessSpec, 'bundles'>,
+  { argv, env, outputs: patterns, changes, okExitCodes, cores, gpus, build, links }: Omit<ProcessSpec, 'bundles'>,
   layers: readonly Layer[],
   {
     outputPath,
@@ -160,6 +160,7 @@ export function preparedProcessOf(
     argv,
     env,
     layers,
+    links,
     okExitCodes,
     cores,
     gpus,

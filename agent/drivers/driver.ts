@@ -8,6 +8,7 @@ import type { Sandbox } from '#agent/sandbox/sandbox.ts';
 import type { AccessOrder } from '#contract/agent/access-order.ts';
 import type { GpuGrant } from '#contract/agent/agent-link.ts';
 import type { LogStream, PartialUsage, ShardWarning } from '#contract/agent/attempt-report.ts';
+import type { InputLinks } from '#contract/data/input-links.ts';
 import type { BuildOrder } from '#contract/environments/environment-request.ts';
 import type { WatchRecord } from '#contract/agent/watch-record.ts';
 import type { ShardFailure } from '#contract/jobs/failure.ts';
@@ -125,6 +126,11 @@ export interface PreparedAttempt {
 /** An installed environment. Its folder is never reused for another tree. */
 export type Environment = EnvironmentTree & Description & { readonly snapshot?: FileSnapshot };
 
+export interface LeftFiles extends TreeFiles {
+  /** Present if the sandbox has created the `links` of the process. Paths start at the root. */
+  readonly linked?: { readonly layer: Layer; readonly outerTargets: ReadonlyMap<string, string> } | undefined;
+}
+
 export interface PreparedProcess {
   /** The command, in place of the module and `args`. A program name without a slash is looked up in the sandbox's PATH. */
   readonly argv?: readonly string[] | undefined;
@@ -133,6 +139,8 @@ export interface PreparedProcess {
   readonly environment?: Environment | undefined;
   /** The working directory starts as the union of these trees. A later one takes precedence. */
   readonly layers: readonly Layer[];
+  /** Those that lead to the files of the attempt's own layer. */
+  readonly links?: InputLinks | undefined;
   readonly okExitCodes: readonly number[];
   /** The cores and the number of GPUs that placement reserved for the attempt. */
   readonly cores: number;
@@ -159,11 +167,11 @@ export interface PreparedProcess {
    * Writes the result to `outputPath` from the files that the program left; stdout is then the attachment. The driver calls it after a
    * successful exit, when no process of the attempt is left. It resolves to null, or to the reason why the attempt failed.
    */
-  readonly collect?: ((files: TreeFiles, collecting: Collecting) => Promise<string | null>) | undefined;
+  readonly collect?: ((files: LeftFiles, collecting: Collecting) => Promise<string | null>) | undefined;
   /** In place of `collect`: writes all changes to `attachmentPath`, if there are any. */
   readonly collectChanges?: PreparedProcess['collect'];
   /** Like `collect`, after a failure of the program or of its collection. Its outcome does not change that of the attempt. */
-  readonly collectFailed?: ((files: TreeFiles, note: (text: string) => void) => Promise<void>) | undefined;
+  readonly collectFailed?: ((files: LeftFiles, note: (text: string) => void) => Promise<void>) | undefined;
   /** Where `collectFailed` writes. If the files cannot be returned, the driver puts stdout there instead (`ShardFailure.keptStdout`). */
   readonly failedPath?: string | undefined;
   /** The patterns that `collect` takes. */

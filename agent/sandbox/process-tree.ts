@@ -84,6 +84,8 @@ export interface WorkFile {
   readonly kind: 'file';
   readonly path: string;
   readonly layer: string;
+  /** Only in `TreeCommand.entries` of bubblewrap: its path below `layer`, if that is another. */
+  readonly source?: string | undefined;
   /** The permission bits. */
   readonly mode: number;
   /** The modification time in microseconds since 1970. Default: `FILE_TIME`. */
@@ -171,6 +173,8 @@ export interface TreeOptions {
   readonly overlay?: readonly string[] | undefined;
   /** With `Sandbox.overlays`, their layers must be prepared like those of `overlay`. */
   readonly outer?: readonly OuterTree[] | undefined;
+  /** Only with bubblewrap: folders and links of the root itself, through which `TreeCommand.entries` may leave the working directory. */
+  readonly tops?: readonly WorkEntry[] | undefined;
   /** An executable that the sandbox provides at `PROGRAM_PATH`. Only on Linux. */
   readonly program?: string | undefined;
   /** Further files of the machine that commands may read, at their own paths. Not under bubblewrap. */
@@ -246,7 +250,7 @@ export interface CommandChecks {
   readonly ownPath: string;
   /** As in `Capture`. */
   readonly hasUnsentInput: boolean;
-  readonly inputType: '' | 'pipe' | 'file';
+  readonly inputType: '' | 'pipe' | 'file' | 'terminal';
   readonly inputBytes: number;
 }
 
@@ -384,6 +388,8 @@ export interface TreeFiles {
 export interface ProcessTree {
   /** The entries of `TreeOptions.outer` for whose paths this sandbox has no room. */
   readonly unplaced?: readonly OuterTree[];
+  /** Whether the sandbox has this one of `TreeOptions.tops`, or can create a deeper entry at this absolute path. */
+  readonly hasRoomFor?: (location: string) => boolean;
   /** Why the process ids start at 2 in spite of `TreeOptions.randomIds`. */
   readonly idsProblem?: string | undefined;
   /** The folders on the agent's disk that a command can write to. */

@@ -48,11 +48,13 @@ export const OBSERVATION_KINDS = [
   'connection',
   /** With `hasUnsentInput`: the command read its standard input. The subject is empty. */
   'input',
+  /** The command waited for input from the terminal that stands for its user's, and got an end of file. The subject is empty. */
+  'terminal',
   /** With `checked`: the command has not touched the shard's own file or folder. The subject is empty. */
   'untouched',
   /**
-   * Why the record lacks something: `bound`, `hidden` if a process forbade the reading of its memory, `name` if a path cannot be reported, or
-   * `resumed` if the attempt started from a checkpoint.
+   * Why the record lacks something: `bound`, `hidden` if a process forbade the reading of its memory, `name` if a path cannot be reported,
+   * `resumed` if the attempt started from a checkpoint, or `link` if the sandbox could not create the links to the shard's own files.
    */
   'incomplete',
 ] as const;

@@ -40,8 +40,8 @@ export const Capture = z.object({
   settingFiles: z.tuple([ObjectRef.shape.sha256, ObjectRef.shape.size]).optional(),
   /** The client has a standard input that it has not sent, so a shard reports a read of its own. */
   hasUnsentInput: z.literal(true).optional(),
-  /** The type of the client's standard input, and so of a shard's. In place of an unsent input, it has NUL bytes. */
-  inputType: z.enum(['pipe', 'file']).optional(),
+  /** The type of the client's standard input, and so of a shard's. In place of an unsent input, a pipe or a file has NUL bytes. */
+  inputType: z.enum(['pipe', 'file', 'terminal']).optional(),
   /** The size of an unsent file. */
   inputBytes: z.number().int().nonnegative().optional(),
   /** For `cache`: the hash of the files' times if the command reads them, or of their order for a build tool. */

@@ -3,6 +3,7 @@ import { z } from 'zod';
 import { Mode } from '#runtime/files/file-entry.ts';
 import { pathProblem } from '#runtime/files/relative-path.ts';
 
+import { InputLinks } from '../data/input-links.ts';
 import { MAX_INLINE_SHARDS, MAX_SHARDS, MIB, OBJECT_LIMIT, ObjectRef, Sha256 } from '../primitives.ts';
 
 /**
@@ -64,6 +65,8 @@ export const TableRow = z.strictObject({
   mode: Mode,
   /** The permission bits of the folders above the file, from the top, unless all are 755. */
   folderModes: z.array(Mode.unwrap()).optional(),
+  /** With `placeFiles`: the links on the user's disk that lead to the file, or to those of the folder. */
+  links: InputLinks.optional(),
   /** With `placeFiles`: `data` is a file set, which is extracted into the working directory. `path` is the folder that it contains. */
   extract: z.literal(true).optional(),
   /** For the key of `cache`: a hash of the order of the input's modification times, if the command compares them. */

@@ -21,6 +21,7 @@ export interface FileStats {
   readonly mode: number;
   isFile(): boolean;
   isDirectory(): boolean;
+  isSymbolicLink(): boolean;
 }
 
 export interface FolderEntry {

@@ -87,7 +87,8 @@ export async function processSpecOf(
   if (fileSet !== undefined) return { ...order, fileSet: await address(fileSet) };
   if (row?.path === undefined || !('table' in shards) || shards.table.placeFiles !== true) return order;
   const body = (await rowBody(spec, row, address)) ?? inlineBody(new Uint8Array());
-  if (row.extract === true) return { ...order, fileSet: body };
-  const { path, executable = false, mode, folderModes } = row;
-  return { ...order, file: { path, executable, ...(mode !== undefined && { mode }), ...(folderModes && { folderModes }), body } };
+  const { path, executable = false, mode, folderModes, links } = row;
+  const linked = { ...order, ...(links && { links }) };
+  if (row.extract === true) return { ...linked, fileSet: body };
+  return { ...linked, file: { path, executable, ...(mode !== undefined && { mode }), ...(folderModes && { folderModes }), body } };
 }

@@ -66,7 +66,7 @@ export function checksOf(borrowed: BorrowedSandbox, { process }: PreparedAttempt
   const parents = new Set(own.flatMap((entry) => parentsOf(entry.path)));
   const leaves = own.flatMap((entry) => (parents.has(entry.path) ? [] : `/${entry.path}`));
   const top = stepsOf(leaves[0] ?? '').findLast((step) => leaves.every((leaf) => restIn(step, leaf) !== undefined));
-  const ownPath = top === undefined ? '' : work + top;
+  const ownPath = top === undefined ? '' : (borrowed.linked?.realOf(top) ?? work + top);
   return {
     usesSystem: view.scope !== undefined,
     home,
@@ -121,10 +121,15 @@ class GivenFiles {
   }
 
   has(location: string): boolean {
-    const { shared, own, captured } = this.#borrowed;
+    const { shared, own, captured, linked } = this.#borrowed;
     if (location === '/' || this.#own.includes(location)) return true;
     if (location.startsWith(`${this.#workdir}/`))
       return [shared, own].some(({ entries }) => entries.has(location.slice(this.#workdir.length + 1)));
+    if (
+      linked !== undefined &&
+      (own.entries.has(path.relative(this.#workdir, location)) || linked.tops.some((top) => `/${top.path}` === location))
+    )
+      return true;
     const entry = captured?.plan.entries.get(location.slice(1));
     // The root of a sandbox has only folders and links.
     return entry !== undefined && (entry.kind !== 'file' || entry.path.includes('/'));
@@ -141,7 +146,8 @@ class GivenFiles {
     const { shared, own, captured } = this.#borrowed;
     const inWork = restIn(this.#workdir, folder);
     const made = this.#own.flatMap((location) => (path.dirname(location) === folder ? path.basename(location) : []));
-    const all = new Set([...made, ...namesIn(shared, inWork), ...namesIn(own, inWork), ...namesIn(captured?.plan, folder)]);
+    const ofShard = namesIn(own, `/${path.relative(this.#workdir, folder)}`);
+    const all = new Set([...made, ...namesIn(shared, inWork), ...ofShard, ...namesIn(captured?.plan, folder)]);
     const names = [...all].filter((name) => this.has(pathIn(folder, name)));
     return ['listing', folder, sha256Of(comparedListing(folder, names))];
   }
@@ -221,7 +227,9 @@ export function checkedObservations(
     if (kind === 'listed') return subject === places.work ? [[kind, '.', '']] : [];
     if (kind === 'source') return [[kind, path.relative(places.work, subject).replace(/^~/, './~'), '']];
     if (kind === 'unfound' || kind === 'packages') return view.scope === 'user' ? [[kind, subject, '']] : [];
-    return ['refused', 'incomplete', 'denied', 'connection', 'input', 'untouched'].includes(kind) ? [[kind, ofUser(subject), '']] : [];
+    return ['refused', 'incomplete', 'denied', 'connection', 'input', 'terminal', 'untouched'].includes(kind)
+      ? [[kind, ofUser(subject), '']]
+      : [];
   });
   const all = [...facts, ...standIns, ...listings, ...lookups.flatMap(([, own]) => own)];
   const size = { observations: all.length, characters: recordCharacters(all) };
@@ -244,6 +252,7 @@ export function checkedObservations(
   return [
     ['checked', view.workdir.slice(0, MAX_SUBJECT_LENGTH).toWellFormed(), ''],
     ...(checkpoints?.from === undefined ? [] : [['incomplete', 'resumed', ''] satisfies Observation]),
+    ...(process?.links === undefined || borrowed.linked ? [] : [['incomplete', 'link', ''] satisfies Observation]),
     ...[...facts, ...named].map((each): Observation => (isReportable(each[1]) ? each : ['incomplete', 'name', ''])),
   ];
 }

@@ -57,7 +57,7 @@ interface Planned {
 const PLANNED = { watched: new WeakMap<Layer['entries'], Planned>(), unwatched: new WeakMap<Layer['entries'], Planned>() };
 
 /** The part of a layer that is below one of its folders. `timeOf` takes paths of the whole layer, unless it is given. */
-function below(layer: Layer, prefix: string, timeOf: Layer['timeOf'] = (name) => layer.timeOf?.(`${prefix}/${name}`)): Layer {
+export function below(layer: Layer, prefix: string, timeOf: Layer['timeOf'] = (name) => layer.timeOf?.(`${prefix}/${name}`)): Layer {
   const entries = layer.entries.flatMap((entry) =>
     entry.path.startsWith(`${prefix}/`) ? { ...entry, path: entry.path.slice(prefix.length + 1) } : [],
   );

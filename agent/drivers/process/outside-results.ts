@@ -34,6 +34,11 @@ function isBelowLink({ own }: BorrowedSandbox, name: string): boolean {
   return parentsOf(name).some((parent) => own.entries.get(parent)?.kind === 'link');
 }
 
+/** Whether this path is at or below the target of one of the shard's own links, where the outputs are collected too. */
+function isBehindOwnLink({ linked }: BorrowedSandbox, location: string): boolean {
+  return linked?.outerTargets.values().some((target) => leadsToUser([location], target)) === true;
+}
+
 /** The user's folders that this sandbox has. */
 function foldersOf({ tree: { environment } }: BorrowedSandbox): string[] {
   return [environment['PWD'] ?? '', environment['HOME'] ?? ''];
@@ -46,6 +51,7 @@ export async function lostResults(borrowed: BorrowedSandbox, { outputs = [] }: P
   if (outside === undefined || captured === undefined) return null;
   let movedByName: Map<string, WorkEntry[]> | undefined;
   function isInput(location: string, { size, mtimeMs }: Stats): boolean {
+    if (isBehindOwnLink(borrowed, location)) return true;
     const original = captured?.plan.entries.get(location.slice(1));
     // A mount point is empty, and has the default time.
     if ((original !== undefined || size === 0) && hasTime(mtimeMs, original?.time)) return true;
@@ -82,7 +88,7 @@ export function tmpWarnings(
         captured?.plan.entries.get(name.slice(1))?.time,
       ));
   const found = resultsInTmp(tree.files().tmp, { argv, printed: stdout + stderr, hasResult, unread });
-  const left = found.map((name) => `/tmp/${name}`).filter((name) => !isOfCapture(name));
+  const left = found.map((name) => `/tmp/${name}`).filter((name) => !isOfCapture(name) && !isBehindOwnLink(borrowed, name));
   const text = `the command wrote ${listOf(left)}, but /tmp is discarded. Write to the working directory`;
   return left.length === 0 ? [] : [{ code: 'temporary', text }];
 }

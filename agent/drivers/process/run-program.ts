@@ -344,11 +344,11 @@ function noteWriterFor(request: PreparedAttempt): (text: string) => void {
   };
 }
 
-async function collectFailed({ tree }: BorrowedSandbox, request: PreparedAttempt): Promise<void> {
+async function collectFailed({ tree, linked }: BorrowedSandbox, request: PreparedAttempt): Promise<void> {
   const { process } = request;
   try {
     // The file exists if stdout was kept.
-    if (!existsSync(process?.failedPath ?? '')) await process?.collectFailed?.(tree.files(), noteWriterFor(request));
+    if (!existsSync(process?.failedPath ?? '')) await process?.collectFailed?.({ ...tree.files(), linked }, noteWriterFor(request));
   } catch {
     // The attempt has failed for another reason, which is the one to report.
   }
@@ -368,13 +368,13 @@ async function collectAll(borrowed: BorrowedSandbox, request: PreparedAttempt): 
 }
 
 /** Returns why the result could not be made from the program's files, or null. */
-async function collect({ tree }: BorrowedSandbox, request: PreparedAttempt): Promise<string | null> {
+async function collect({ tree, linked }: BorrowedSandbox, request: PreparedAttempt): Promise<string | null> {
   const { process, outputPath, limits, explain } = request;
   if (process?.collect !== undefined) unlinkSync(outputPath);
   const tooLarge = (bytes: number): void => explain?.(exceeded('outputMiB', limits.outputMiB, Math.ceil(bytes / MIB)));
   try {
     const collecting = { note: noteWriterFor(request), tooLarge, warn: (warning: ShardWarning) => warn(request, warning) };
-    return (await (process?.collect ?? process?.collectChanges)?.(tree.files(), collecting)) ?? null;
+    return (await (process?.collect ?? process?.collectChanges)?.({ ...tree.files(), linked }, collecting)) ?? null;
   } catch (error) {
     const { code, message } = error as NodeJS.ErrnoException;
     if (MACHINE_ERRORS.has(code)) throw error;

@@ -15,6 +15,7 @@ import { parentsOf } from '#runtime/files/relative-path.ts';
 import type { DriverContext, Layer, PreparedAttempt } from '../driver.ts';
 import { type CapturedLayers, splitCaptured } from './captured-layers.ts';
 import { LinkLayers } from './link-layers.ts';
+import { type LinkedInputs, planLinkedInputs, withLinkedInputs } from './linked-inputs.ts';
 import { settingsBind } from './machine-differences.ts';
 import { followOomKills, type OomKills } from './oom-kills.ts';
 import type { ProgramLimits } from './program-limits.ts';
@@ -29,7 +30,8 @@ const IDLE_MS = 3000;
 /** Enough for two jobs that take turns on every slot. Many short jobs would otherwise leave one sandbox each. */
 const MAX_IDLE_SANDBOXES = Math.max(8, 2 * availableParallelism());
 
-export interface SandboxNeeds extends Pick<DriverContext, 'isOverDiskLimit'>, Pick<Sandbox, 'own'>, Pick<TreeOptions, 'isChecked'> {
+export interface SandboxNeeds
+  extends Pick<DriverContext, 'isOverDiskLimit'>, Pick<Sandbox, 'own'>, Pick<TreeOptions, 'isChecked' | 'tops'> {
   readonly request: PreparedAttempt;
   readonly limits: ProgramLimits;
   readonly gpus: GpuAccess | undefined;
@@ -45,6 +47,8 @@ export interface BorrowedSandbox {
   readonly own: WorkPlan;
   /** For every job with a local view. The stand-ins are among the `shared` entries. */
   readonly captured?: CapturedLayers;
+  /** Present if the `own` entries have the shard's links, instead of copies in their place. */
+  readonly linked?: LinkedInputs;
   /** The captured files that the sandbox has copied into its scratch folders. */
   readonly copiedRoot?: WorkPlan;
   /** An earlier attempt has used the sandbox. */
@@ -97,7 +101,7 @@ function createOpener(
   }
 
   async function open(
-    { request, limits, gpus, checkpointFolder, isChecked }: SandboxNeeds,
+    { request, limits, gpus, checkpointFolder, isChecked, tops }: SandboxNeeds,
     layers: readonly Layer[],
     shared: WorkPlan,
     key: string | null,
@@ -127,6 +131,7 @@ function createOpener(
       entries,
       overlay,
       outer,
+      tops,
       clientPaths: view === undefined ? clientPathsOf(request, shared) : [],
       program,
       checkpointFolder,
@@ -234,6 +239,20 @@ export function createSandboxPool(context: DriverContext): SandboxPool {
     return lend(warm, own, true);
   }
 
+  async function lendWithView(needs: SandboxNeeds, captured: CapturedLayers, mayBeWarm: boolean): Promise<BorrowedSandbox> {
+    return hasRoot(captured.view) ? lendRooted(needs, captured) : lendReusable(needs, captured.work, [captured.links], mayBeWarm);
+  }
+
+  /** Undefined if the shard has no links, or must have copies in their place. */
+  async function lendLinked(needs: SandboxNeeds, captured: CapturedLayers, mayBeWarm: boolean): Promise<BorrowedSandbox | undefined> {
+    const { links, worker } = needs.request.process ?? {};
+    const linked = links && worker === undefined && sandbox.layouts?.includes('root') ? planLinkedInputs(captured, links) : undefined;
+    if (linked === undefined) return undefined;
+    const work = captured.work.filter(({ isOwn }) => !isOwn);
+    const borrowed = await lendWithView({ ...needs, tops: linked.tops }, { ...captured, work }, mayBeWarm);
+    return withLinkedInputs(borrowed, linked, captured.view.workdir) ?? void (await borrowed.release('keep'));
+  }
+
   return {
     async acquire(given, mayBeWarm) {
       const { layers = [], env, trial, record, session } = given.request.process ?? {};
@@ -246,10 +265,8 @@ export function createSandboxPool(context: DriverContext): SandboxPool {
       const showsNames = view.hasOuterNames && isWatched && sandbox.layouts?.includes('root');
       const captured = splitCaptured(layers, showsNames ? { ...view, hasOuterFiles: true } : view, isWatched);
       const needs = { ...given, isChecked: captured.known !== undefined };
-      const borrowed = hasRoot(captured.view)
-        ? lendRooted(needs, captured)
-        : lendReusable(needs, captured.work, [captured.links], mayBeWarm);
-      return { ...(await borrowed), captured };
+      const borrowed = (await lendLinked(needs, captured, mayBeWarm)) ?? (await lendWithView(needs, captured, mayBeWarm));
+      return { ...borrowed, captured };
     },
     closeIdle,
     async close() {
@@ -296,7 +313,7 @@ function boundsOf(
 }
 
 /** Everything that is fixed when a sandbox starts. */
-function keyOf({ request, limits, gpus, checkpointFolder, isChecked }: SandboxNeeds): string | null {
+function keyOf({ request, limits, gpus, checkpointFolder, isChecked, tops }: SandboxNeeds): string | null {
   const { job, modulePath, filesVersion, process } = request;
   if (job === undefined || checkpointFolder !== undefined || (process?.session ?? process?.server) !== undefined) return null;
   const layers = (process?.layers ?? []).flatMap(({ isOwn, folder }) => (isOwn ? [] : folder));
@@ -312,5 +329,6 @@ function keyOf({ request, limits, gpus, checkpointFolder, isChecked }: SandboxNe
     layers,
     process?.network?.hosts,
     isChecked,
+    tops,
   ]);
 }

@@ -1,22 +1,6 @@
 # The part of supervisor.pl, to which it is appended, that serves the commands that users enter. They are forked like the main one, and so
 # have its confinement. Nothing that they do may block the supervisor. entered-process.ts is the other end of the protocol.
 
-sub resize { ioctl $_[0], $TIOCSWINSZ, my $size = pack 'S4', @_[1, 2], 0, 0 }
-
-# The sandbox has a devpts of its own, so it has no terminal of the machine.
-sub open_terminal {
-  my ($number, $settings) = ("\0" x 4, "\0" x 64);
-  sysopen my $master, '/dev/ptmx', $O_RDWR_NOCTTY or die "cannot open a terminal: $!\n";
-  ioctl $master, $TIOCSPTLCK, $number;
-  ioctl $master, $TIOCGPTN, $number;
-  sysopen my $slave, '/dev/pts/' . unpack('L', $number), $O_RDWR_NOCTTY or die "cannot open a terminal: $!\n";
-  resize($master, @_);
-  ioctl $slave, $TCGETS, $settings;
-  substr $settings, 0, 4, pack 'L', unpack('L', $settings) | $IUTF8;
-  ioctl $slave, $TCSETS, $settings;
-  return ($master, $slave);
-}
-
 sub enter {
   my ($environment, $folder, $file_limit, $id, $rows, $columns, @argv) = @_;
   my ($command, @streams) = { id => pack('N', $id), unwritten => '', may_report => 0 };

@@ -29,6 +29,10 @@ export interface JobPaths {
   readonly home: string | undefined;
   /** The links that lead to `work`: /work, and the path by which the user has entered it. */
   readonly workLinks: readonly string[];
+  /** The links among `TreeOptions.tops` that the captured files lack, with their targets, and the folders among them. */
+  readonly topLinks: readonly (readonly [string, string])[];
+  readonly topFolders: readonly string[];
+  readonly hasRoomFor: (location: string) => boolean;
   /** What remains of the system's options beside the captured files of a plain job, and its mounts outside the system folders. */
   readonly system: readonly string[];
   readonly others: readonly Mount[];
@@ -47,6 +51,7 @@ function capturedEntries({ user, root }: TreeOptions): CapturedFiles['entries'] 
 export function needsRoomIn(folder: string, options: TreeOptions): boolean {
   const { user } = options;
   if (user === undefined || SYSTEM_FOLDER.test(folder)) return false;
+  if (options.tops?.some((top) => `/${top.path}` === folder)) return true;
   return isWithin(folder, user.workdir) || isWithin(folder, user.home) || capturedEntries(options)?.has(folder.slice(1)) === true;
 }
 
@@ -109,18 +114,39 @@ export function placeJob(given: readonly string[], options: TreeOptions, placesO
     (location) => isFree(location) && !isWithin(location, home ?? ''),
   );
   const ends = [work, ...ownHome, ...outer.map(({ target }) => target), ...entered];
-  const folders = new Set([...ends.flatMap(foldersAbove), ...ownHome]);
+  const rootEntries = root && 'entries' in root.files ? root.files.entries : undefined;
+  const tops = (options.tops ?? []).filter(({ kind, path: name }) => (rootEntries?.get(name)?.kind ?? kind) === kind);
+  const isUnused = (location: string): boolean => isFree(location) && !ends.some((each) => isWithin(location, each));
+  const topFolders = tops.flatMap(({ kind, path: name }) => (kind === 'folder' && isOutside(`/${name}`) ? `/${name}` : []));
+  // As in a bundle, such a link is relative and stays below the root.
+  const topLinks = tops.flatMap((top): [string, string][] =>
+    top.kind === 'link' && isUnused(`/${top.path}`) ? [[`/${top.path}`, path.resolve('/', top.target).slice(1) || '.']] : [],
+  );
+  const placedTops = [...topFolders, ...topLinks.map(([location]) => location)];
+  const folders = [...new Set([...ends.flatMap(foldersAbove), ...ownHome, ...topFolders])]
+    .sort()
+    .map((target) => ({ target, isWritable: user !== undefined && !hasOthersIn(target) }));
   const linksWork =
-    user !== undefined && captured?.has(WORK_PATH.slice(1)) !== true && ![...ends, ...taken].some((each) => isWithin(WORK_PATH, each));
+    user !== undefined &&
+    captured?.has(WORK_PATH.slice(1)) !== true &&
+    ![...ends, ...taken, ...placedTops].some((each) => isWithin(WORK_PATH, each));
+  function hasRoomFor(location: string): boolean {
+    if (location.lastIndexOf('/') === 0) return placedTops.includes(location);
+    const above = folders.findLast(({ target }) => isWithin(target, location));
+    return isUnused(location) && (root !== undefined || (above?.isWritable ?? isWithin('/tmp', location)));
+  }
   return {
     work,
     home,
     workLinks: [...entered, ...(linksWork ? [WORK_PATH] : [])],
+    topLinks: topLinks.filter(([location]) => rootEntries?.has(location.slice(1)) !== true),
+    topFolders,
+    hasRoomFor,
     system: system.flatMap(({ words }) => words),
     others,
     outer,
     unplaced,
     clientPaths,
-    folders: [...folders].sort().map((target) => ({ target, isWritable: user !== undefined && !hasOthersIn(target) })),
+    folders,
   };
 }

@@ -71,6 +71,9 @@ sub descendants {
   return @found;
 }
 
+# Only for the first process of a PID namespace.
+sub other_processes { grep { /^\d+$/ && $_ != 1 } names('/proc') }
+
 sub contents {
   open my $file, '<', $_[0] or return '';
   sysread $file, my $text, 4096;

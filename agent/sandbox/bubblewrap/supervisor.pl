@@ -15,8 +15,7 @@ my ($PR_SET_PDEATHSIG, $SIGKILL) = (1, 9);
 my $CLOCK_REALTIME_COARSE = 5;
 my $NONBLOCKING_STREAM = 0x801;
 my ($PROT_READ_WRITE, $MAP_SHARED, $IOPRIO_WHO_PROCESS) = (3, 1, 1);
-my ($O_RDWR_NOCTTY, $O_NONBLOCK, $F_SETFL, $EAGAIN) = (0x102, 0x800, 4, 11);
-my ($TCGETS, $TCSETS, $TIOCSCTTY, $TIOCSWINSZ, $TIOCGPTN, $TIOCSPTLCK, $IUTF8) = (0x5401, 0x5402, 0x540e, 0x5414, 0x80045430, 0x40045431, 0x4000);
+my ($O_NONBLOCK, $F_SETFL, $EAGAIN) = (0x800, 4, 11);
 my ($STATX_BASIC, $RENAME_EXCHANGE, $FICLONE, $EIO, $EACCES, $EXDEV, $ENOTEMPTY) = (0x7ff, 2, 0x40049409, 5, 13, 18, 39);
 my ($STALE_FOLDER, $MAX_UNKEPT) = (200, 8);
 # The pipes are not read for this long after the start and after a small write, so that the agent is not woken for every byte.
@@ -181,8 +180,6 @@ my ($main_filter, $entered_filter);
 # The sockets that a worker gets as its descriptors 3 and 4.
 my @worker_pipes;
 
-sub other_processes { grep { /^\d+$/ && $_ != 1 } names('/proc') }
-
 sub start {
   my ($argv, $environment, $folder, $file_limit, $errors, @streams) = @_;
   my $pid = fork // die "cannot start a process: $!\n";
@@ -233,7 +230,7 @@ sub run {
   rmdir $_ or unlink $_ or die "cannot delete $_: $!\n" for @deleted;
   ($rebuilder, @waiting_calls) = ();
 
-  open my $stdin, '<', $stdin_path or die "cannot open the input: $!\n";
+  sysopen my $stdin, $stdin_path, $O_NOCTTY or die "cannot open the input: $!\n";
   my ($stdout, %pipes);
   if ($stdout_path eq '') { pipe $pipes{o}, $stdout or die "pipe: $!\n" }
   else { open $stdout, '+<', $stdout_path or die "cannot open the output: $!\n" }

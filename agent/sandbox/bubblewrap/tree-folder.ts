@@ -196,6 +196,7 @@ async function populate(
       ...(overlay ? [] : ['--bind', at('work', place), target]),
     ]),
     ...paths.workLinks.map((target) => ['--symlink', paths.work, target]),
+    ...paths.topLinks.map(([location, target]) => ['--symlink', target, location]),
     ...(isWhole ? [] : Object.keys(etc).map((name) => ['--ro-bind', at('etc', name), `/etc/${name}`])),
     ['--ro-bind', at('in'), '/corpgrid/in', '--bind', at('out'), '/corpgrid/out'],
     writeMachineView(at('machine'), { cores, memoryBytes }, gpus !== undefined),
@@ -229,7 +230,7 @@ async function populate(
       // Synchronous, because the slot is idle meanwhile.
       const hasInput = stdinPath !== devNull && statSync(stdinPath).size > 0;
       const names = new Map(own.filter((entry) => 'layer' in entry).map((file, n) => [file, String(n)]));
-      const sources = new Map([...names].map(([file, name]) => [name, path.join(file.layer, file.path)]));
+      const sources = new Map([...names].map(([file, name]) => [name, path.join(file.layer, file.source ?? file.path)]));
       if (hasInput) sources.set('stdin', stdinPath);
       for (const [name, source] of sources) {
         await linkOrCopy(source, at('in', name));

@@ -187,7 +187,7 @@ export async function openTree(tools: TreeTools, options: TreeOptions): Promise<
       paths,
       options,
     );
-    return Object.assign(tree, { unplaced: paths.unplaced, idsProblem: await randomized });
+    return Object.assign(tree, { unplaced: paths.unplaced, hasRoomFor: paths.hasRoomFor, idsProblem: await randomized });
   } catch (error) {
     if (child !== undefined) killSandbox(child);
     await Promise.all([cgroup?.remove(), folder.remove()]);

@@ -113,6 +113,7 @@ export async function planCapturedRoot(
     ({ option, source, target }) => target.lastIndexOf('/') > 0 && (option === '--symlink' || existsSync(source)),
   );
   for (const mount of repeated) await create(mount.target, (at) => createMountPoint(mount, at));
+  for (const name of paths.topFolders) await createFolder(name);
   const toHome = paths.folders.map(({ target }) => target);
   // The job may have a link on the way to its home folder, and its files where that leads.
   if (user !== undefined && toHome.every((name) => own.has(name) || (entries.get(name.slice(1))?.kind ?? 'folder') === 'folder'))

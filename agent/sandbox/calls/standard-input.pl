@@ -1,4 +1,4 @@
-# Gives a command a standard input of the type that the user's has, because programs such as ripgrep read only a pipe or a file.
+# Gives a command a standard input of the type that the user's has, because programs such as ripgrep and git choose by it what they read.
 
 my ($SEALABLE_CLOEXEC, $F_ADD_SEALS, $ALL_SEALS, $FIONREAD, $FIONBIO) = (3, 1033, 15, 0x541b, 0x5421);
 # What the command has in place of an input that was not sent, and the read end of its pipe.
@@ -9,10 +9,11 @@ my ($input_file, $input_writer);
 # Returns the path of the input. The flags are those of `CommandChecks` in ../process-tree.ts.
 sub start_input {
   my ($path, $is_unsent, $type, $size) = @_;
-  ($unsent_input, $input_pipe, $input_file, $input_writer) = ();
+  ($unsent_input, $input_pipe, $input_file, $input_writer, $input_master, $input_terminal) = ();
   $is_unsent &&= !-s $path;
   return pipe_input($path, $is_unsent) if $type eq 'pipe';
   return $path if -s $path;
+  return start_terminal() if $type eq 'terminal';
   return '/dev/null' unless $type || $is_unsent;
   # Every read of a file in memory sets its access time, also if the file is empty.
   my $descriptor = syscall $NUMBER->{memfd_create}, my $name = 'stdin', $SEALABLE_CLOEXEC;

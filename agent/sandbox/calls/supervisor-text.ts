@@ -8,6 +8,7 @@ import { always, assemble, type FilteredArch, NOTIFY, numbered } from './filter-
 
 const SHARED = [
   'bubblewrap/supervisor-base.pl',
+  'calls/terminal.pl',
   'calls/standard-input.pl',
   'calls/listener.pl',
   'calls/record.pl',

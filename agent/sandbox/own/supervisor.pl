@@ -76,7 +76,7 @@ my @inherited = map { open my $file, '<&=', $_; $file } grep { $_ > $last_kept }
 if (@$checks) { set_up_checks(); $stdin_path = start_checks($stdin_path, @$checks) }
 for (my $at = 4; $at < @$landlock; $at += 2) { $allowed{ $landlock->[$at] } |= 0 + $landlock->[ $at + 1 ] }
 if ($tmp_link ne $tmp) { symlink $tmp, $tmp_link or die "cannot create $tmp_link: $!\n"; $made_link = $tmp_link }
-open my $stdin, '<', $stdin_path or die "cannot open the input: $!\n";
+sysopen my $stdin, $stdin_path, $O_NOCTTY or die "cannot open the input: $!\n";
 if ($stdout_path ne '') { open $stdout, '+<', $stdout_path or die "cannot open the output: $!\n" }
 pipe my $errors, my $errors_end or die "pipe: $!\n";
 $main = fork // die "cannot start a process: $!\n";

@@ -206,7 +206,7 @@ async function runShard(job: PackedJob, { index, row }: Shard, place: LocalPlace
       limits,
       process: withLocalAccess(
         {
-          ...preparedProcessOf(order, layers, { outputPath, attachmentPath, failedPath, limits, warn }),
+          ...preparedProcessOf({ ...order, links: row?.links }, layers, { outputPath, attachmentPath, failedPath, limits, warn }),
           environment,
           settingFiles: await writeSettingFiles(job, path.join(folder, 'user-settings')),
           worker,

@@ -1,5 +1,6 @@
 import { z } from 'zod';
 
+import { InputLinks } from '../../data/input-links.ts';
 import { EnvironmentOrder } from '../../environments/built-environment.ts';
 import { BuildOrder } from '../../environments/environment-request.ts';
 import { ExecMessage } from '../../exec/exec.ts';
@@ -68,6 +69,7 @@ const ProcessSpec = z.strictObject({
     })
     .optional(),
   fileSet: Body.optional(),
+  links: InputLinks.optional(),
   /** The output is the file set of the matching files, and the attachment is stdout. */
   outputs: z.array(z.string()).optional(),
   /** Never with `outputs`. The output is stdout, and the attachment is the file set of all changes in the working directory. */

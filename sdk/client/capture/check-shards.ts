@@ -119,9 +119,12 @@ export class ShardChecker {
   /** No repair can put these where the shard looks for them. */
   #beside(shard: number, observations: readonly Observation[]): Difference[] {
     const { root, shardFiles, inputs, scope } = this.#origin;
-    const own = shardFiles[shard];
-    const names = [own ?? [], scope === undefined ? [] : inputs].flat().filter((name) => name === own || this.#originals.has(name));
+    const hasCopy = scope === 'project' || observations.some(([kind, subject]) => kind === 'incomplete' && subject === 'link');
+    const isAtOwnPath = (name: string): boolean =>
+      !hasCopy && this.disk.find(path.join(root, name))?.real === this.disk.find(this.#originals.get(name) ?? path.join(root, name))?.real;
     const lookups = observations.filter(([kind]) => kind === 'missing' || kind === 'listing');
+    const own = lookups.length === 0 || isAtOwnPath(shardFiles[shard] ?? '') ? undefined : shardFiles[shard];
+    const names = [own ?? [], scope === undefined ? [] : inputs].flat().filter((name) => name === own || this.#originals.has(name));
     return (lookups.length === 0 ? [] : names).flatMap((name) => {
       const placed = path.join(root, name);
       const moved = movedFile(placed, this.#originals.get(name) ?? placed);
@@ -146,6 +149,7 @@ export class ShardChecker {
   #compare([kind, subject, detail]: Observation): Found {
     const { root, scope, needsOwnFile, emptyInput, hidesDownloads } = this.#origin;
     if (kind === 'input') return emptyInput === 'empty' ? undefined : (emptyInput ?? differenceAt(kind, ''));
+    if (kind === 'terminal') return differenceAt(kind, '');
     if (kind === 'listed') return hidesDownloads ? differenceAt('listing', root) : undefined;
     if (kind === 'deleted') return this.#deletedAt(subject);
     if (kind === 'untouched') return needsOwnFile === true ? differenceAt(kind, '') : undefined;

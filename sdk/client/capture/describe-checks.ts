@@ -14,6 +14,7 @@ import type { UserDisk } from './user-disk.ts';
 const GAPS: Readonly<Record<string, string>> = {
   bound: 'used too many paths',
   hidden: 'had a process that could not be watched',
+  link: 'had a copy of its input in place of a link',
   name: 'used a path that cannot be reported',
   remote: 'looked for a path on one of your network drives',
   resumed: 'continued from a checkpoint',
@@ -27,6 +28,7 @@ const DIFFERENCES: Readonly<Record<Difference['kind'], (names: string, origin: J
   listing: (names) => `listed ${names} without some entries`,
   software: (names, { software }) => `ran ${software === 'image' ? 'in an image' : 'on a machine'} without ${names}`,
   input: () => 'read the standard input, which was not sent',
+  terminal: () => 'waited for input from your terminal',
   secret: (names) => `tried to read ${names}, which was withheld because it looks secret`,
   unreadable: (names) => `looked for ${names}, which you may not read`,
   beside: (names) => `lacked ${names} beside the copy of its input`,
@@ -39,6 +41,7 @@ const DIFFERENCES: Readonly<Record<Difference['kind'], (names: string, origin: J
 const ALTERNATIVES: Readonly<Partial<Record<Difference['kind'], string>>> = {
   software: 'If the command does not need that software, use --clean, with --env for each of your variables that it needs',
   input: 'If the command needs no input, run it with < /dev/null',
+  terminal: 'Pipe the input to the command and add --stdin, or run it with < /dev/null if it needs none',
   secret: 'A file that you send is readable on the grid’s machines; --exclude hides it from the command instead',
   unreadable: '--exclude hides it from the command',
   connection: 'Shards cannot reach the servers on your own loopback or sockets; --clean accepts a connection that fails',

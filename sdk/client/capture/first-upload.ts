@@ -15,6 +15,7 @@ import type { JobOrigin } from '../pack/job-origin.ts';
 import { REASONS } from '../pack/left-out.ts';
 import { OWN_STDIN } from '../pack/pack-stdin.ts';
 import { ARCHIVE, type Packing } from '../pack/packing.ts';
+import type { ShardItem } from '../pack/shard-folders.ts';
 import { type FoundFile, isFolder } from '../pack/walk-files.ts';
 import { namesDownloads } from './capture-list.ts';
 import { UserDisk } from './user-disk.ts';
@@ -37,7 +38,7 @@ export interface FirstUpload {
   /** The other paths of its bundles, among which are their links. */
   readonly others: ReadonlySet<string>;
   /** The file or folder of each shard, if they have any, and the folders above those that keep their paths. */
-  readonly shardFiles: readonly FoundFile[];
+  readonly shardFiles: readonly ShardItem[];
   readonly shardFolders: ReadonlySet<string>;
   /** The files of its bundles, and each shard's own file. */
   readonly ownFiles: readonly FoundFile[];

@@ -4,7 +4,7 @@ import path from 'node:path';
 import { ifPossible } from '#runtime/errors.ts';
 import { parentsOf } from '#runtime/files/relative-path.ts';
 
-/** A shard gets its own file as a regular one in the working directory, even if the user has it elsewhere or behind a link. */
+/** An input that a shard has as a regular file in its working directory, although the user has it elsewhere or behind a link. */
 export interface MovedFile {
   readonly placed: string;
   readonly real: string;

@@ -50,20 +50,22 @@ export async function tryShard(
   order: Omit<TrialOrder, 'named' | 'exclude'>,
   signal?: AbortSignal,
 ): Promise<{ list: CaptureList; trial: TrialResult }> {
-  const { packing, job, spec, view, workdir, secrets, shardFiles } = base;
+  const { packing, job, spec, view, workdir, disk, secrets, shardFiles } = base;
   const triedAt = Date.now();
   const objects = packing.parts.flatMap((part) => part.objects);
   // Each shard brings its own file or folder, with any secrets in it.
   const own = 'table' in spec.shards && spec.shards.table.placeFiles === true ? shardFiles[order.shard] : undefined;
-  const named = own === undefined ? secrets.named : [...secrets.named, own.location, `${own.location}/`];
+  const linked = own?.links ? [own, ...(own.tree?.files ?? [])].flatMap(({ location }) => disk.find(location)?.real ?? []) : [];
+  const named = [...secrets.named, ...[own?.location ?? [], linked].flat().flatMap((location) => [location, `${location}/`])];
   const all = await packing.options.captureHost?.tryShard(
     { spec: trialSpec(base), objects },
     { ...order, named, exclude: job.exclude },
     signal,
   );
   if (all === undefined) throw new Error('a trial needs a host');
-  const moved = own && movedFile(path.join(workdir, own.path), own.location);
-  const isOwn = (location: string): boolean => own !== undefined && pathBelow(path.join(workdir, own.path), location) !== null;
+  const moved = own && !own.links ? movedFile(path.join(workdir, own.path), own.location) : undefined;
+  const ownPaths = new Set(own === undefined ? [] : [path.join(workdir, own.path), ...linked]);
+  const isOwn = (location: string): boolean => parentsOf(`${location}/`).some((step) => ownPaths.has(step));
   const isOuter = (location: string): boolean => pathBelow(workdir, location) === null;
   const { awaited = [] } = order;
   // A sandbox has the outer inputs at their paths, unless a shard has missed one.

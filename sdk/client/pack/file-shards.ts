@@ -30,7 +30,7 @@ const PACK_FACTOR = 16;
 const NEWLINE = Buffer.from('\n');
 
 /** The input bytes of a shard: a file, or the file set of a folder, which is its listing followed by its files. */
-interface Input extends FoundFile {
+interface Input extends ShardItem {
   readonly set?: { readonly listing: Buffer; readonly files: readonly FoundFile[] };
 }
 
@@ -252,6 +252,7 @@ export async function packFileTable(
     if (placeFiles && !modesByFolder.has(folder)) modesByFolder.set(folder, modesAbove(packing, file));
     if (file.set === undefined && modesByFolder.get(folder)) row.folderModes = modesByFolder.get(folder);
     if (placeFiles && packing.timeOrder) row.timeOrder = packing.timeOrder.of(file.set?.files ?? [file]);
+    if (file.links !== undefined) row.links = file.links;
     if (file.set !== undefined) row.extract = true;
     else if (placeFiles) packing.times.set(file.path, file.modifiedMs);
     const pack = file.size === 0 ? undefined : (packByFirstFile.get(file) ?? shared);

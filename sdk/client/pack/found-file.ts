@@ -14,6 +14,8 @@ export interface FoundFile {
   readonly executable: boolean;
   /** As in a `FileEntry`. */
   readonly mode?: number | undefined;
+  /** `location` is a link to the file. */
+  readonly isLink?: true;
   /** The entry is a folder, whose contents are not listed yet. */
   readonly isFolder?: true;
 }

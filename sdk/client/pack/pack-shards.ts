@@ -12,6 +12,7 @@ import { OWN_STDIN, ownInput } from './pack-stdin.ts';
 import { atField, type Packing } from './packing.ts';
 import type { TextSource } from './read-lines.ts';
 import { listShardFolders } from './shard-folders.ts';
+import { withLinks } from './shard-links.ts';
 import { ProductTable } from './sources/product-table.ts';
 import { packRowFile, readRows, type RowFile, rowFilesOf } from './sources/row-files.ts';
 import { type ReadRows, TableWriter } from './table-writer.ts';
@@ -69,7 +70,8 @@ export async function findShards(packing: Packing, job: FileWork, { root, output
       fix,
     });
   }
-  const files = each && (await atField('shards.each', listShardFolders(packing, await findEach(packing, each))));
+  const items = each && (await atField('shards.each', listShardFolders(packing, await findEach(packing, each))));
+  const files = items && withLinks(packing, job, items);
   await refuseSecrets(packing, job, files ?? []);
   if (sources.length > 1) return productOf(packing, job, files, valueFactors(shards), sources);
   if (files !== undefined) return fileTable(files, true, 'shards.each');

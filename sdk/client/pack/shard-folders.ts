@@ -1,3 +1,4 @@
+import type { InputLinks } from '#contract/data/input-links.ts';
 import { GridError } from '#runtime/errors.ts';
 import { realpathSync } from '#runtime/files/file-platform.ts';
 
@@ -8,6 +9,7 @@ import { bundleLimit, type Tree, walkTree } from './walk-tree.ts';
 /** A file or a folder that is the input of one shard. A folder has a `tree`, and the total size of its files. */
 export interface ShardItem extends FoundFile {
   readonly tree?: Tree;
+  readonly links?: InputLinks;
 }
 
 /** Lists the contents of the folders among the matches. A folder is sent whole, hidden and git-ignored files included. */

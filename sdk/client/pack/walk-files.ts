@@ -1,7 +1,16 @@
 import { ifPossible } from '#runtime/errors.ts';
 import { isExecutable } from '#runtime/files/executable.ts';
 import { type Entry, modeOf, withMode } from '#runtime/files/file-entry.ts';
-import { checkReadable, type FolderEntry, listFolder, path, realpathSync, statSync, system } from '#runtime/files/file-platform.ts';
+import {
+  checkReadable,
+  type FolderEntry,
+  listFolder,
+  lstatSync,
+  path,
+  realpathSync,
+  statSync,
+  system,
+} from '#runtime/files/file-platform.ts';
 import { globMatcher } from '#runtime/files/glob.ts';
 import { comparePaths, parentsOf } from '#runtime/files/relative-path.ts';
 
@@ -36,13 +45,15 @@ export function byPath(a: { readonly path: string }, b: { readonly path: string 
 
 /** Follows links. Null if it is not a regular file. @throws the file system's error if it cannot be read */
 export function fileAt(location: string, name: string): FoundFile | null {
-  const stats = statSync(location);
+  const own = lstatSync(location);
+  const stats = own.isSymbolicLink() ? statSync(location) : own;
   if (!stats.isFile()) return null;
   checkReadable(location, stats);
   const { size, mtimeMs: modifiedMs, ctimeMs: changedMs, ino: inode } = stats;
   const executable = isExecutable(location, stats.mode);
   const isUsual = system === 'win32' || system === 'browser' || (stats.mode & 0o777) === modeOf({ executable });
-  return { path: name, location, size, modifiedMs, changedMs, inode, executable, mode: isUsual ? undefined : stats.mode & 0o777 };
+  const file = { path: name, location, size, modifiedMs, changedMs, inode, executable, mode: isUsual ? undefined : stats.mode & 0o777 };
+  return stats === own ? file : { ...file, isLink: true };
 }
 
 /** The entry of an input folder with this `Stats.mode`. Its owner has all permissions in a shard. */

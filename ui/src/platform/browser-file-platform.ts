@@ -52,6 +52,7 @@ function statsOf(node: File | ReadonlySet<string>): FileStats {
     mode: 0o644,
     isFile: () => file !== null,
     isDirectory: () => file === null,
+    isSymbolicLink: () => false,
   };
 }
 

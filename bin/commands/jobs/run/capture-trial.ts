@@ -28,7 +28,9 @@ export const tryShard: CaptureHost['tryShard'] = async ({ spec, objects }, { sha
     const { argv, env } = shardCommandOf(spec, shard, row);
     const { limits, okExitCodes = [0], resources = {} } = spec;
     const command = { argv, env, okExitCodes, cores: resources.cores ?? 1, gpus: resources.gpu?.count ?? 0 };
-    const request: TrialRequest = { ...files, command, limits, folder, ...order };
+    // The trial finds a file behind a link on the disk.
+    const layers = files.layers.filter(({ isOwn }) => !isOwn || row?.links === undefined);
+    const request: TrialRequest = { ...files, layers, command, limits, folder, ...order };
     const printed = await runMain(PROGRAM, request, signal).catch((cause: unknown) => {
       signal?.throwIfAborted();
       throw new GridError('BAD_CONFIGURATION', `this machine cannot run the trial: ${messageOf(cause)}`, {

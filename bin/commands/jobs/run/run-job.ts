@@ -127,7 +127,7 @@ export function packCommand(
             onlyShard: options.local === true && /^\d+$/.test(options.shard ?? '') ? Number(options.shard) : undefined,
           },
           standardInput,
-          inputView: job.publish === undefined ? inputViewOf(options) : undefined,
+          inputView: job.publish === undefined ? inputViewOf(options, kind.startsLikeUser === true) : undefined,
           onProgress,
         }),
       ] as const,

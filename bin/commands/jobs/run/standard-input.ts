@@ -36,13 +36,14 @@ export function standardInput(): AsyncIterable<Uint8Array> {
 }
 
 /** Describes the standard input to the job's shards. It reads nothing: the data may belong to a `while read` loop. */
-export function inputViewOf({ stdin, csv, jsonl, lines, cache }: JobFlags): InputView {
+export function inputViewOf({ stdin, csv, jsonl, lines, cache }: JobFlags, startsLikeUser: boolean): InputView {
   const input = ifPossible(() => fstatSync(0));
   if (lines === '-' || jsonl !== undefined || input === undefined) return {};
   const rows = [csv, lines].map((name = '') => ifPossible(() => statSync(name)));
   if (rows.some((file) => file?.ino === input.ino && file.dev === input.dev)) return {};
   const inputType = input.isFIFO() && !isChannel() ? 'pipe' : 'file';
   if (stdin === true) return { inputType };
+  if (isatty(0)) return startsLikeUser ? { inputType: 'terminal' } : {};
   if (isChannel()) return { hasUnsentInput: true };
   if (isEndlessDevice(input)) return { inputType: 'pipe', hasUnsentInput: true };
   if (!input.isFIFO() && !input.isFile()) return {};
@@ -52,7 +53,7 @@ export function inputViewOf({ stdin, csv, jsonl, lines, cache }: JobFlags): Inpu
 
 /** Such as /dev/urandom. */
 function isEndlessDevice(input: Stats): boolean {
-  return process.platform !== 'win32' && input.isCharacterDevice() && !isatty(0) && input.rdev !== statSync(devNull).rdev;
+  return process.platform !== 'win32' && input.isCharacterDevice() && input.rdev !== statSync(devNull).rdev;
 }
 
 /** Whether the input is what programs give a child whether or not they have anything to send. Only then is a shard's stand-in empty. */

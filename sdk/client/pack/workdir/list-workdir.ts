@@ -64,7 +64,7 @@ export async function listWorkdir(packing: Packing, job: FileWork, root: string,
   if (job.cache !== true) add(packing.options.productsIn?.(root) ?? [], (location) => sent.all.has(location));
   if (job.cache !== true || !startsBuildTool(job) || walked === null) add(namedFiles(root, job), unlessWritten(isInput), Infinity);
   await withholdFrom(packing, tree);
-  addOutputFolders(packing, tree, root, job);
+  addOutputFolders(packing, tree, root, job, sent.parents);
   return tree;
 }
 

@@ -132,6 +132,39 @@ for (const kind of KINDS)
       expect(result).toMatchObject({ ok: true });
     });
 
+    const POLLS_FOR_KEYS =
+      'import select, time, tty; tty.setraw(0); assert not any(select.select([0], [], [], 0)[0] or time.sleep(0.02) for _ in range(80))';
+    it.each([
+      ['test -t 0 && test -c /dev/stdin', []],
+      [`python3 -c '${POLLS_FOR_KEYS}'`, []],
+      ['cat; read line; test -z "$line"', ['']],
+      ['bash -c "read -n 1"', ['']],
+      [`python3 -c 'import select, sys; select.select([0], [], []); sys.stdin.read()'`, ['']],
+    ])('gets a terminal, and says whether `%s` has waited for it', async (script, expected) => {
+      const { of, result } = await checked({ run: script }, { inputType: 'terminal' });
+      expect([of('terminal'), result.ok]).toEqual([expected, true]);
+    });
+
+    it.each([
+      ['/home/ada/study/in', 'data', '/home/ada/study/data/own'],
+      ['/home/ada/study/in', '../raw', '/home/ada/raw/own'],
+      ['/home/ada/study/in/own', '/mnt/share/first', '/mnt/share/first'],
+      ['/home/ada/study/in', '/scratch/ada', '/gpfs/scratch/ada/own'],
+      ['/home/ada/study/in', '/usr/share/lab', undefined],
+      ['/home/ada/study/in', '..', undefined],
+    ])('has its file behind the link %s to %s, or says that it has a copy', async (link, target, expected) => {
+      const layers = [shared, writeLayer(folder, { 'in/own': 'text' }, { isOwn: true })];
+      const links = [
+        [link, target],
+        ['/scratch', '/gpfs/scratch'],
+      ];
+      const real = isOwn ? undefined : expected;
+      const script =
+        real === undefined ? 'test ! -L in -a ! -L in/own' : `test $(realpath in/own) = ${real} -a $(readlink ${link}) = ${target}`;
+      const { of, result } = await checked({ run: `${script} && grep -q text in/own`, process: { layers, links } });
+      expect([result.ok, of('incomplete'), of('untouched')]).toEqual([true, real === undefined ? ['link'] : [], []]);
+    });
+
     it('reports what is certain while it runs', async () => {
       const layers = [shared, writeLayer(folder, { own: '' }, { isOwn: true })];
       const stop = new AbortController();

@@ -1,0 +1,96 @@
+import { posix as path } from 'node:path';
+
+import type { WorkEntry } from '#agent/sandbox/process-tree.ts';
+import { followLinks, type InputLinks } from '#contract/data/input-links.ts';
+import type { Entry } from '#runtime/files/file-entry.ts';
+import { parentsOf, pathProblem } from '#runtime/files/relative-path.ts';
+
+import type { Layer } from '../driver.ts';
+import type { CapturedLayers } from './captured-layers.ts';
+import type { BorrowedSandbox } from './sandbox-pool.ts';
+import { planLayers, type WorkPlan } from './working-directory.ts';
+
+/**
+ * Gives a shard's own files the links that lead to them on its user's disk. The files are then at their real paths, which may be outside
+ * the working directory (decision 0113).
+ */
+
+export interface LinkedInputs {
+  /** The files, links and folders, from the root. It describes them, and is no folder on the disk. */
+  readonly layer: Layer;
+  /** The same entries as a sandbox creates them, by their paths from the working directory. */
+  readonly plan: WorkPlan;
+  /** The entries of the root itself, which a sandbox must have from its start. */
+  readonly tops: readonly WorkEntry[];
+  /** By the path of each link that leads out of the working directory: where it ends. What a command writes there is its output. */
+  readonly outerTargets: ReadonlyMap<string, string>;
+  /** The real path of a name in the working directory. */
+  realOf(name: string): string | undefined;
+}
+
+const isWithin = (folder: string, location: string): boolean => `${location}/`.startsWith(path.join(folder, '/'));
+
+/** Undefined if the links do not lead to these files, or lead to a folder that has more than the shard's inputs. */
+export function planLinkedInputs({ work, view: { workdir, home } }: CapturedLayers, given: InputLinks): LinkedInputs | undefined {
+  const own = work.findLast(({ isOwn }) => isOwn);
+  const targets = new Map(given);
+  const entries = new Map<string, Entry>();
+  const sources = new Map<string, string>();
+  const outerTargets = new Map<string, string>();
+  const realOf = (name: string): string | undefined => followLinks(`${workdir}/${name}`, (step) => targets.get(step));
+  function pass(step: string): string | undefined {
+    const target = targets.get(step);
+    const name = step.slice(1);
+    if (!entries.has(name)) entries.set(name, target === undefined ? { type: 'folder', path: name } : { type: 'link', path: name, target });
+    return target;
+  }
+  for (const entry of own?.entries ?? []) {
+    const real = followLinks(`${workdir}/${entry.path}`, pass)?.slice(1) ?? '';
+    entries.set(real, { ...entry, path: real });
+  }
+  for (const name of new Set(own?.entries.flatMap((entry) => parentsOf(`${entry.path}/`)))) {
+    const link = path.join(realOf(path.dirname(name)) ?? '', path.basename(name));
+    const real = realOf(name) ?? '/';
+    sources.set(link.slice(1), name).set(real.slice(1), name);
+    if (targets.has(link) && !isWithin(workdir, real)) outerTargets.set(link, real);
+  }
+  const isShared = (real: string): boolean => [workdir, home, '/tmp'].some((folder) => isWithin(real, folder));
+  const isLinked = entries.keys().some((name) => targets.has(`/${name}`));
+  if (!own || !isLinked || outerTargets.values().some(isShared) || entries.keys().some((name) => pathProblem(name))) return undefined;
+
+  const timeOf = (name: string): number | undefined => own.timeOf?.(sources.get(name) ?? path.relative(workdir, `/${name}`));
+  const layer = { folder: own.folder, entries: [...entries.values()], isOwn: true, timeOf };
+  const { entries: planned, bytes } = planLayers([layer]);
+  const needed = [...planned.values()].filter((entry) => !isShared(`/${entry.path}`));
+  const { tops = [], lower = [] } = Object.groupBy(needed, (entry) => (entry.path.includes('/') ? 'lower' : 'tops'));
+  const created = lower.map((entry): [string, WorkEntry] => {
+    const name = path.relative(workdir, `/${entry.path}`);
+    return [name, { ...entry, path: name, ...(entry.kind === 'file' && { source: sources.get(entry.path) }) }];
+  });
+  return { layer, plan: { entries: new Map(created), bytes }, tops, outerTargets, realOf };
+}
+
+/** Adds the linked inputs to a sandbox that has none of the shard's own files. Undefined if it has no room for them. */
+export function withLinkedInputs(borrowed: BorrowedSandbox, linked: LinkedInputs, workdir: string): BorrowedSandbox | undefined {
+  const { tree, shared, own } = borrowed;
+  const { layer, plan, tops } = linked;
+  const isFolder = ({ kind }: WorkEntry): boolean => kind === 'folder';
+  function fits(entry: WorkEntry): boolean {
+    if (entry.path.startsWith('../')) return isFolder(entry) || tree.hasRoomFor?.(path.join(workdir, entry.path)) === true;
+    return isFolder(shared.entries.get(entry.path) ?? entry) === isFolder(entry);
+  }
+  const hasTops = tops.every(({ path: name }) => tree.hasRoomFor?.(`/${name}`));
+  if (tree.environment['PWD'] !== workdir || !hasTops || !plan.entries.values().every(fits)) return undefined;
+  // The job's folders stay as they are.
+  const added = plan.entries.entries().filter(([name, entry]) => !isFolder(entry) || !shared.entries.has(name));
+  const entries = layer.entries.map((entry) => {
+    const kept = shared.entries.get(path.relative(workdir, `/${entry.path}`));
+    return entry.type === 'folder' && kept?.kind === 'folder' ? { ...entry, mode: kept.mode } : entry;
+  });
+  const others = own.entries.entries().filter(([name]) => !plan.entries.has(name));
+  return {
+    ...borrowed,
+    own: { entries: new Map([...added, ...others]), bytes: own.bytes + plan.bytes },
+    linked: { ...linked, layer: { ...layer, entries } },
+  };
+}

@@ -1,0 +1,122 @@
+import { mkdtempSync, rmSync } from 'node:fs';
+
+import { afterAll, beforeAll, describe, expect, it, onTestFinished } from 'vitest';
+
+import { untilPresent } from '#tests/faults/grid-under-test.ts';
+import { capturedHome } from '#tests/support/captured-home.ts';
+import { writeTree } from '#tests/support/environments.ts';
+import { type Grid, startGrid } from '#tests/support/grid.ts';
+
+/** Shards whose files are behind links, and whose user is at a terminal, compared with the local command. */
+
+let grid: Grid;
+beforeAll(async () => {
+  grid = await startGrid();
+  await untilPresent(grid, [(await grid.startAgent('desk', { slots: 2, more: ['--allow-host', 'localhost'] })).device]);
+});
+afterAll(() => grid.end());
+
+/** Each layout gives the project data/a.csv and data/b.csv. `$FAR` is outside the home folder and /tmp. */
+const LAYOUTS = {
+  'links to files of the project': 'mkdir data; cp -r $FAR/raw .; ln -s ../raw/a.csv ../raw/b.csv data/',
+  'links into a hidden folder': 'mkdir data; cp -r $FAR/raw .store; ln -s ../.store/a.csv ../.store/b.csv data/',
+  'links to files elsewhere': 'mkdir data; ln -s $FAR/raw/a.csv $FAR/raw/b.csv data/',
+  'a link to a private folder of the project': 'cp -r $FAR/raw .; chmod 700 raw; ln -s raw data',
+  'a link to a folder beside the project': 'cp -r $FAR/raw ..; ln -s ../raw data',
+  'a link to a folder elsewhere': 'ln -s $FAR/raw data',
+  'a chain of links': 'mkdir $FAR/v2; ln -s ../raw/a.csv ../raw/b.csv $FAR/v2/; ln -s v2 $FAR/latest; ln -s $FAR/latest data',
+};
+
+async function project(layout: string) {
+  const far = mkdtempSync('/var/tmp/far-');
+  onTestFinished(() => rmSync(far, { recursive: true }));
+  writeTree(far, { 'raw/a.csv': '1\n', 'raw/b.csv': '2\n', 'raw/a.csv.index': 'of a\n', 'raw/b.csv.index': 'of b\n' });
+  const { shell } = await capturedHome({}, grid);
+  expect(await shell(`FAR=${far}; ${layout}`)).toMatchObject({ code: 0 });
+  async function compared(script: string, flags = '', pattern = 'data/*.csv') {
+    const run = await shell(`corpgrid run ${flags} --each '${pattern}' -- sh -c '${script}' {file}`);
+    const local = await shell(`for file in ${pattern}; do sh -c '${script}' "\${file%/}"; done`);
+    expect(run, run.stderr).toMatchObject({ code: 0, stdout: local.stdout, warnings: [] });
+    expect(run.stderr).not.toContain('not checked');
+    return run;
+  }
+  return { shell, compared };
+}
+
+const IDENTITY = 'cat $0; realpath $0; readlink $0 data; stat -c %F $0 data; cd data; pwd -P';
+
+describe.for(Object.entries(LAYOUTS))('with %s', ([, layout]) => {
+  it.for(['', '--capture'])('the first job with "%s" sees the links', async (flags) => {
+    const { compared, shell } = await project(layout);
+    expect((await compared(IDENTITY, flags)).jobs).toHaveLength(1);
+    expect(await shell('find results -name "*.csv" -o -name raw 2> /dev/null || true')).toMatchObject({ stdout: '' });
+  });
+
+  it('a repair sends what is beside the target, and what is beside the link', async () => {
+    const { compared } = await project(layout);
+    await compared('cat $(realpath $0).index; test -e $0.index || echo none');
+    await compared('cat data/*.csv; ls data/');
+  });
+
+  it.for(['', "--output 'data/*.out' --output '*/*.csv' --output '.store/*'"])(
+    'writes through the links return with "%s"',
+    async (flags) => {
+      const { shell } = await project(layout);
+      const run = await shell(`corpgrid run ${flags} --each 'data/*.csv' -- sh -c 'cp {file} {file}.out; echo more >> {file}'`);
+      expect(run, run.stderr).toMatchObject({ code: 0, warnings: [] });
+      const found = await shell('for name in a.csv a.csv.out b.csv b.csv.out; do cat $(find results -type f -name $name | head -1); done');
+      expect(found.stdout).toBe('1\nmore\n1\n2\nmore\n2\n');
+    },
+  );
+});
+
+it('a shard’s folder has its own links, also in a job that cannot be repeated', async () => {
+  const layout = 'for n in a b; do mkdir -p $FAR/all/$n; ln -s $FAR/raw/$n.csv $FAR/all/$n/reads; done; ln -s $FAR/all samples';
+  const { shell, compared } = await project(layout);
+  await shell('corpgrid tenants set default --allow-host localhost:443');
+  await compared('cd $0; pwd -P; find . -type l; readlink reads; tee out < reads', '--allow-host localhost', 'samples/*/');
+  expect(await shell('find results -name "reads" -o -name out | sort')).toMatchObject({
+    stdout: 'results/samples/a/out\nresults/samples/b/out\n',
+  });
+});
+
+it('a large file and a large project keep the links', async () => {
+  const large = 'truncate -s 20M $FAR/raw/a.csv table.bin; ln -s $FAR/raw data';
+  const { shell, compared } = await project(large);
+  await compared('realpath $0; cksum $0 | tee $0.sum');
+  expect(await shell('ls results/data')).toMatchObject({ stdout: 'a.csv.sum\nb.csv.sum\n' });
+});
+
+it('--cache does not reuse the result of a link that has another target', async () => {
+  const { shell, compared } = await project('cp -r $FAR/raw ../one; cp -r $FAR/raw ../two; ln -s ../one data');
+  await compared('realpath $0', '--cache');
+  await shell('ln -sfn ../two data');
+  await compared('realpath $0', '--cache');
+});
+
+it('the agent follows no link that a command has put in place of a target', async () => {
+  const { shell } = await project('ln -s $FAR/raw data; mkdir $FAR/raw-of-agent; echo 1 > $FAR/raw-of-agent/private');
+  const run = await shell(
+    "corpgrid run --each data/a.csv -- sh -c 'cat {file}; raw=$(realpath data); mv $raw /tmp/old; ln -s $raw-of-agent $raw' || true",
+  );
+  expect([run.stdout, (await shell('find . -name private')).stdout]).toEqual(['1\n', '']);
+});
+
+describe('at a terminal', () => {
+  const typed = (command: string): string =>
+    `script -qec "${command} > out 2> err" /dev/null < <(tail -f --pid $$ /dev/null) || echo exit $?; cat out; cat err >&2`;
+
+  it('a command that chooses its input by the terminal gives the local result', async () => {
+    const { shell } = await capturedHome({}, grid);
+    await shell('git init -q; git -c user.name=A -c user.email=a@example.com commit -q --allow-empty -m first');
+    const run = await shell(typed('corpgrid run -- git shortlog -s'));
+    expect(run, run.stderr).toMatchObject({ stdout: '     1\tA\n', warnings: [] });
+  });
+
+  it('a command that waits for an answer fails, and the advice gives the result', async () => {
+    const { shell } = await capturedHome({ 'project/ask.sh': 'read scale; echo ${scale:-1}' }, grid);
+    const run = await shell(typed('corpgrid run --array 1-2 -- sh ask.sh'));
+    expect([run.stdout, run.miss]).toEqual(['exit 1\n1\n1\n', expect.stringMatching(/waited for input from your terminal.*--stdin/)]);
+    expect(await shell('echo 5 | corpgrid run --stdin --array 1-2 -- sh ask.sh')).toMatchObject({ code: 0, stdout: '5\n5\n' });
+  });
+});
