@@ -173,7 +173,7 @@ export interface TreeOptions {
   readonly overlay?: readonly string[] | undefined;
   /** With `Sandbox.overlays`, their layers must be prepared like those of `overlay`. */
   readonly outer?: readonly OuterTree[] | undefined;
-  /** Only with bubblewrap: folders and links of the root itself, through which `TreeCommand.entries` may leave the working directory. */
+  /** Only with bubblewrap: links of the root itself, and folders from the root, in which `TreeCommand.entries` may be outside the working directory. */
   readonly tops?: readonly WorkEntry[] | undefined;
   /** An executable that the sandbox provides at `PROGRAM_PATH`. Only on Linux. */
   readonly program?: string | undefined;
@@ -388,7 +388,7 @@ export interface TreeFiles {
 export interface ProcessTree {
   /** The entries of `TreeOptions.outer` for whose paths this sandbox has no room. */
   readonly unplaced?: readonly OuterTree[];
-  /** Whether the sandbox has this one of `TreeOptions.tops`, or can create a deeper entry at this absolute path. */
+  /** Whether the sandbox has this entry of the root among its `TreeOptions.tops`, or can create a deeper entry at this absolute path. */
   readonly hasRoomFor?: (location: string) => boolean;
   /** Why the process ids start at 2 in spite of `TreeOptions.randomIds`. */
   readonly idsProblem?: string | undefined;

@@ -80,6 +80,16 @@ it('a shard’s folder has its own links, also in a job that cannot be repeated'
   });
 });
 
+it('a folder with more links than a row holds gets copies, and says so', async () => {
+  const { shell } = await project(
+    'mkdir few many; for n in $(seq 2000); do ln -s $FAR/raw/a.csv many/$n; done; cp -P many/?? many/??? few',
+  );
+  const count = (folder: string) => shell(`corpgrid run --each ${folder}/ -- sh -c 'find {file} -type l | wc -l; cat {file}/* | wc -l'`);
+  const [few, many] = [await count('few'), await count('many')];
+  expect([few.stdout, few.stderr.includes('not checked')]).toEqual(['990\n990\n', false]);
+  expect([many.stdout, many.stderr]).toEqual(['0\n2000\n', expect.stringContaining('not checked: shard 0 had a copy of its input')]);
+});
+
 it('a large file and a large project keep the links', async () => {
   const large = 'truncate -s 20M $FAR/raw/a.csv table.bin; ln -s $FAR/raw data';
   const { shell, compared } = await project(large);
@@ -103,8 +113,8 @@ it('the agent follows no link that a command has put in place of a target', asyn
 });
 
 describe('at a terminal', () => {
-  const typed = (command: string): string =>
-    `script -qec "${command} > out 2> err" /dev/null < <(tail -f --pid $$ /dev/null) || echo exit $?; cat out; cat err >&2`;
+  const WITH_TERMINAL = 'import pty, subprocess, sys; sys.exit(subprocess.call(sys.argv[1:], stdin=pty.openpty()[1]))';
+  const typed = (command: string): string => `python3 -c '${WITH_TERMINAL}' ${command}`;
 
   it('a command that chooses its input by the terminal gives the local result', async () => {
     const { shell } = await capturedHome({}, grid);
@@ -116,7 +126,7 @@ describe('at a terminal', () => {
   it('a command that waits for an answer fails, and the advice gives the result', async () => {
     const { shell } = await capturedHome({ 'project/ask.sh': 'read scale; echo ${scale:-1}' }, grid);
     const run = await shell(typed('corpgrid run --array 1-2 -- sh ask.sh'));
-    expect([run.stdout, run.miss]).toEqual(['exit 1\n1\n1\n', expect.stringMatching(/waited for input from your terminal.*--stdin/)]);
+    expect([run.code, run.miss]).toEqual([1, expect.stringMatching(/waited for input from your terminal.*--stdin/)]);
     expect(await shell('echo 5 | corpgrid run --stdin --array 1-2 -- sh ask.sh')).toMatchObject({ code: 0, stdout: '5\n5\n' });
   });
 });

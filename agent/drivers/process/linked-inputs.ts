@@ -22,6 +22,8 @@ export interface LinkedInputs {
   readonly plan: WorkPlan;
   /** The entries of the root itself, which a sandbox must have from its start. */
   readonly tops: readonly WorkEntry[];
+  /** The deeper folders outside the working directory, from the root. */
+  readonly outerFolders: readonly WorkEntry[];
   /** By the path of each link that leads out of the working directory: where it ends. What a command writes there is its output. */
   readonly outerTargets: ReadonlyMap<string, string>;
   /** The real path of a name in the working directory. */
@@ -67,7 +69,8 @@ export function planLinkedInputs({ work, view: { workdir, home } }: CapturedLaye
     const name = path.relative(workdir, `/${entry.path}`);
     return [name, { ...entry, path: name, ...(entry.kind === 'file' && { source: sources.get(entry.path) }) }];
   });
-  return { layer, plan: { entries: new Map(created), bytes }, tops, outerTargets, realOf };
+  const outerFolders = lower.filter((entry) => entry.kind === 'folder' && !isWithin(workdir, `/${entry.path}`));
+  return { layer, plan: { entries: new Map(created), bytes }, tops, outerFolders, outerTargets, realOf };
 }
 
 /** Adds the linked inputs to a sandbox that has none of the shard's own files. Undefined if it has no room for them. */

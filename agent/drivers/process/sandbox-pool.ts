@@ -249,8 +249,14 @@ export function createSandboxPool(context: DriverContext): SandboxPool {
     const linked = links && worker === undefined && sandbox.layouts?.includes('root') ? planLinkedInputs(captured, links) : undefined;
     if (linked === undefined) return undefined;
     const work = captured.work.filter(({ isOwn }) => !isOwn);
-    const borrowed = await lendWithView({ ...needs, tops: linked.tops }, { ...captured, work }, mayBeWarm);
-    return withLinkedInputs(borrowed, linked, captured.view.workdir) ?? void (await borrowed.release('keep'));
+    // Most shards of a job have the same tops, and can share a sandbox. A top with the machine's software, such as /opt, is read-only.
+    for (const tops of [linked.tops, [...linked.tops, ...linked.outerFolders]]) {
+      const borrowed = await lendWithView({ ...needs, tops }, { ...captured, work }, mayBeWarm);
+      const ready = withLinkedInputs(borrowed, linked, captured.view.workdir);
+      if (ready !== undefined) return ready;
+      await borrowed.release('keep');
+    }
+    return undefined;
   }
 
   return {
@@ -329,6 +335,6 @@ function keyOf({ request, limits, gpus, checkpointFolder, isChecked, tops }: San
     layers,
     process?.network?.hosts,
     isChecked,
-    tops,
+    tops?.map((top) => (top.kind === 'link' ? top.target : '') + top.path),
   ]);
 }

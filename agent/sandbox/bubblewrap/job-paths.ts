@@ -29,7 +29,7 @@ export interface JobPaths {
   readonly home: string | undefined;
   /** The links that lead to `work`: /work, and the path by which the user has entered it. */
   readonly workLinks: readonly string[];
-  /** The links among `TreeOptions.tops` that the captured files lack, with their targets, and the folders among them. */
+  /** The links among `TreeOptions.tops` that the captured files lack, with their targets, and the folders that need a mount. */
   readonly topLinks: readonly (readonly [string, string])[];
   readonly topFolders: readonly string[];
   readonly hasRoomFor: (location: string) => boolean;
@@ -117,10 +117,11 @@ export function placeJob(given: readonly string[], options: TreeOptions, placesO
   const rootEntries = root && 'entries' in root.files ? root.files.entries : undefined;
   const tops = (options.tops ?? []).filter(({ kind, path: name }) => (rootEntries?.get(name)?.kind ?? kind) === kind);
   const isUnused = (location: string): boolean => isFree(location) && !ends.some((each) => isWithin(location, each));
-  const topFolders = tops.flatMap(({ kind, path: name }) => (kind === 'folder' && isOutside(`/${name}`) ? `/${name}` : []));
+  const needsMount = (folder: string): boolean => isOutside(folder) && (folder.lastIndexOf('/') === 0 || hasOthersIn(path.dirname(folder)));
+  const topFolders = tops.flatMap(({ kind, path: name }) => (kind === 'folder' ? `/${name}` : [])).filter(needsMount);
   // As in a bundle, such a link is relative and stays below the root.
   const topLinks = tops.flatMap((top): [string, string][] =>
-    top.kind === 'link' && isUnused(`/${top.path}`) ? [[`/${top.path}`, path.resolve('/', top.target).slice(1) || '.']] : [],
+    top.kind === 'link' && placesOuter && isUnused(`/${top.path}`) ? [[`/${top.path}`, path.resolve('/', top.target).slice(1) || '.']] : [],
   );
   const placedTops = [...topFolders, ...topLinks.map(([location]) => location)];
   const folders = [...new Set([...ends.flatMap(foldersAbove), ...ownHome, ...topFolders])]

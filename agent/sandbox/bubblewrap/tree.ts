@@ -203,7 +203,7 @@ function variablesOf({ work, home }: JobPaths, { user, root, environment }: Tree
 
 /** The programs and libraries that a sandbox sees, and the command that starts Perl among them. */
 function systemOf({ perl, hostPerl }: TreeTools, given: TreeOptions): SystemView & { readonly perl: readonly string[] } {
-  const { environment, hasNetwork, gpus, settings, software, sharedFolders = [], outer = [] } = given;
+  const { environment, hasNetwork, gpus, settings, software, sharedFolders = [], outer = [], tops = [] } = given;
   if (bringsSystem(given)) {
     if (hostPerl === undefined) throw new Error('this machine cannot run container images');
     const isOpened = (folder: string): boolean => needsRoomIn(folder, given);
@@ -213,8 +213,8 @@ function systemOf({ perl, hostPerl }: TreeTools, given: TreeOptions): SystemView
   const { first, last } = systemPrograms(settings);
   const parents = ['/var/cache', '/var/lib', '/corpgrid'].flatMap((folder) => ['--dir', folder]);
   const prefix = environment === undefined ? [] : prefixMounts(environment.folder);
-  // Outer inputs are there before the supervisor starts. As in an image, it then uses `hostPerl`, which loads nothing from the root.
-  const chosen = outer.length > 0 ? (hostPerl ?? perl) : perl;
+  // Outer inputs and the root's links are there before the supervisor starts. As in an image, it then uses `hostPerl`, which loads nothing from the root.
+  const chosen = outer.length > 0 || tops.some(({ kind }) => kind === 'link') ? (hostPerl ?? perl) : perl;
   const { options, argv } = typeof chosen === 'string' ? { options: [], argv: [chosen] } : chosen;
   return {
     first: [...parents, ...first, ...(hasNetwork === true ? authorityMounts() : []), ...softwareMounts(software), ...prefix, ...options],

@@ -1,6 +1,7 @@
 import path from 'node:path';
 
 import { CAPTURED_ROOT } from '#contract/environments/capture.ts';
+import { isSystemPath } from '#contract/environments/machine-paths.ts';
 import type { Bundle } from '#contract/jobs/process-fields.ts';
 import { ifPossible } from '#runtime/errors.ts';
 
@@ -49,8 +50,10 @@ export class CapturedFiles {
     if (kind === 'software' && this.list.system.length === 0) return false;
     const has = (entry: ReturnType<UserDisk['entryAt']>): boolean =>
       typeof entry === 'object' && (this.tree.has(entry.real) || this.standIns.entries.get(entry.real) === 'folder');
+    // Such as /var for a file in /var/tmp.
+    const isSystemParent = (step: string): boolean => step !== named && isSystemPath(step) && !this.base.maySend(step);
     const hasAll = (step: string): boolean =>
-      step === path.dirname(step) || (has(this.base.disk.entryAt(step)) && hasAll(path.dirname(step)));
+      step === path.dirname(step) || ((has(this.base.disk.entryAt(step)) || isSystemParent(step)) && hasAll(path.dirname(step)));
     return hasAll(named);
   };
 

@@ -150,6 +150,7 @@ for (const kind of KINDS)
       ['/home/ada/study/in', '../raw', '/home/ada/raw/own'],
       ['/home/ada/study/in/own', '/mnt/share/first', '/mnt/share/first'],
       ['/home/ada/study/in', '/scratch/ada', '/gpfs/scratch/ada/own'],
+      ['/home/ada/study/in', '/var/lib/lab', '/var/lib/lab/own'],
       ['/home/ada/study/in', '/usr/share/lab', undefined],
       ['/home/ada/study/in', '..', undefined],
     ])('has its file behind the link %s to %s, or says that it has a copy', async (link, target, expected) => {
