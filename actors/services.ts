@@ -12,6 +12,14 @@ import type { Store } from '#store/store.ts';
 import type { ReceivedOutputs } from './services/ownership/received-outputs.ts';
 import type { SecretVault } from './services/secrets/secret-vault.ts';
 
+/** The fields of a `FoundModel` that tell whether its earlier answers still count. */
+interface NamedModel {
+  readonly model: ModelRow;
+  readonly settings: ModelSettings;
+  readonly digest?: string | undefined;
+  readonly registrations?: readonly string[] | undefined;
+}
+
 /** The agent that `up --with-agent` starts beside this coordinator. */
 export interface LocalAgent {
   readonly system: System;
@@ -37,7 +45,7 @@ export interface Services<Methods extends keyof Store = keyof Store> {
   readonly smtp?: { readonly url: URL; readonly from: string } | undefined;
   readonly localAgent?: LocalAgent | undefined;
   /** Looks for a model's name or alias on all coordinators. */
-  readonly findModel?: (name: string) => Promise<{ readonly model: ModelRow; readonly settings: ModelSettings } | null>;
+  readonly findModel?: (name: string) => Promise<NamedModel | null>;
   readonly log: Log;
   /** Retries idempotent work while the database or the object store is unavailable. */
   readonly retrying: <T>(work: () => Promise<T>) => Promise<T>;

@@ -2,8 +2,7 @@ import { randomBytes } from 'node:crypto';
 import { setMaxListeners } from 'node:events';
 
 import { createHttpClient, type HttpClient, ServedError } from '#agent/inference/http-engine/http-client.ts';
-import { watchProcess } from '#agent/inference/upstream/server-process.ts';
-import { describeCards, type ListedModel, modelCards } from '#agent/inference/upstream/upstream-models.ts';
+import { describeCards, type ListedModel, modelCards, processMarker } from '#agent/inference/upstream/upstream-models.ts';
 import { rootOf } from '#agent/inference/upstream/upstream-traits.ts';
 import { upstream } from '#agent/inference/upstream/upstream.ts';
 import type { OfferedUpstream } from '#agent/models/offered-model.ts';
@@ -43,7 +42,7 @@ export async function followUpstream(
   const firstWeights = new Map<string, string>();
   /** The JSON of each card of the last list, by id. Null for a model that a router has not loaded. */
   let lastCards = new Map<string, string | null>();
-  let hasRestarted = watchProcess(url, key);
+  let marker: string | undefined;
   let queries = 0;
   let timer: Cancellable | undefined;
   let isCancelled = false;
@@ -69,7 +68,7 @@ export async function followUpstream(
       // Drop the publisher's prefix before a slash.
       name: (id.split('/').findLast(Boolean) ?? id).slice(0, 120),
       ...termsOf(sha256Hex(Buffer.from(`upstream:${id}`)), used),
-      registration: registrationOf(traits),
+      registration: digestOf(traits) ?? newRegistration(),
       engine,
     };
   }
@@ -78,7 +77,7 @@ export async function followUpstream(
   function registerAgain(isSelected: (id: string) => boolean): void {
     for (const model of models) {
       const offer = known.get(JSON.stringify(model));
-      if (offer !== undefined && isSelected(model.id)) offers.observe(offer.engine, { registration: registrationOf(model) });
+      if (offer !== undefined && isSelected(model.id)) offers.observe(offer.engine, { registration: newRegistration() });
     }
   }
 
@@ -89,7 +88,9 @@ export async function followUpstream(
   async function read(): Promise<void> {
     const cards = await modelCards(createHttpClient(url, key));
     unreached = 0;
-    if (await hasRestarted(cards)) registerAgain(() => true);
+    const earlierMarker = marker;
+    marker = (await processMarker(createHttpClient(rootOf(url), key), cards)) ?? marker;
+    if (earlierMarker !== undefined && earlierMarker !== marker) registerAgain(() => true);
     if (versionOf(cards) === listed) return;
     const earlier = lastCards;
     lastCards = new Map(cards.map((card) => [card.id, card.status && !card.meta ? null : versionOf([card])]));
@@ -114,8 +115,10 @@ export async function followUpstream(
     known = new Map(models.map((model) => [JSON.stringify(model), known.get(JSON.stringify(model)) ?? offerOf(model)]));
     const named = [...known.values()].filter(hasValidName);
     offers.set(url, named);
-    for (const [at, { isRouted, contextSize: loaded }] of described.entries()) {
+    for (const [at, { isRouted, contextSize: loaded, ...traits }] of described.entries()) {
       const offer = known.get(JSON.stringify(models[at]));
+      const digest = digestOf(traits);
+      if (digest !== undefined && offer !== undefined) offers.observe(offer.engine, { registration: digest });
       if (isRouted && loaded !== undefined && offer !== undefined)
         offers.observe(offer.engine, { contextSize: loaded, isContextAssumed: undefined });
     }
@@ -131,7 +134,7 @@ export async function followUpstream(
     if (isUnreached || (error instanceof ServedError && (error.status ?? 0) >= 500)) {
       registerAgain(() => true);
       // The next answer must not count as a second restart.
-      hasRestarted = watchProcess(url, key);
+      marker = undefined;
       lastCards.clear();
     }
     unreached = isUnreached ? unreached + 1 : 0;
@@ -174,9 +177,13 @@ export async function followUpstream(
   };
 }
 
-/** Only Ollama's digest identifies weights. A fine-tuned model has the size of its base. */
-function registrationOf({ kind, weights }: Pick<ListedModel, 'kind' | 'weights'>): string {
-  return (kind === 'ollama' ? weights : undefined) ?? randomBytes(6).toString('base64url');
+/** Only a digest identifies weights. A fine-tuned model has the size of its base. */
+function digestOf({ hasDigest, weights }: Pick<ListedModel, 'hasDigest' | 'weights'>): string | undefined {
+  return hasDigest === true ? weights : undefined;
+}
+
+function newRegistration(): string {
+  return randomBytes(6).toString('base64url');
 }
 
 /** Each loaded model of the server listens to it. */

@@ -10,7 +10,6 @@ import { hasPassed, type ModelTrial } from '#contract/inference/model-trial.ts';
 import { UPSTREAM_SIZE, UPSTREAM_CONTEXT } from '#contract/inference/models.ts';
 import { areNamesakes, isReservedName } from '#contract/inference/name-rules.ts';
 import { abilitiesFrom, type ServerAbility } from '#contract/inference/server-abilities.ts';
-import { hasAccess } from '#contract/jobs/job-access.ts';
 import type { ActorDefinition, Context } from '#runtime/actor/actor.ts';
 import { sha256 as sha256Of } from '#runtime/identity/digest.ts';
 import type { ModelRow } from '#store/rows.ts';
@@ -30,6 +29,7 @@ import type {
   OfferedModel,
   ServingDevice,
 } from './model-pool.protocol.ts';
+import { definitionOf, isSelfContained } from './server-definition.ts';
 import { variantsOf, withLargestContext } from './server-variants.ts';
 
 export interface ModelsArgs {
@@ -61,6 +61,8 @@ interface Entry {
   stored: StoredModelRow | null;
   /** For a model whose server the grid starts. */
   server?: ModelServerRow | undefined;
+  /** The server's `definitionOf`. */
+  definition?: string;
   /** What devices have reported about the file, including those that have disconnected since. */
   kind?: ModelKind | undefined;
   /** What the upstreams reported about their files at the last offer. It outlasts their outages. */
@@ -171,9 +173,11 @@ export class ModelCatalog {
   served(server: ModelServerRow): void {
     const { model: name, sha256 } = server.order;
     const former = this.#pools.get(name);
-    if (former?.model.sha256 === sha256) return former.server?.traits === undefined ? this.#setTraits(former, server.traits) : undefined;
+    const known = former?.server?.traits;
+    if (former?.model.sha256 === sha256)
+      return known === undefined || known.isInherited ? this.#setTraits(former, server.traits) : undefined;
     const entry = this.#open({ name, sha256, size: UPSTREAM_SIZE, contextSize: UPSTREAM_CONTEXT }, null);
-    Object.assign(entry, { server, createdAt: server.createdAt });
+    Object.assign(entry, { server, definition: definitionOf(server), createdAt: server.createdAt });
     this.#setTraits(entry, server.traits);
     former?.ref.close({ successor: entry.ref });
     this.#offerAgain(name);
@@ -385,11 +389,13 @@ export class ModelCatalog {
     };
   }
 
-  /** Undefined if the model's hash identifies its weights. */
-  #registrationsOf({ model, server }: Entry): string[] | undefined {
-    if (model.size !== UPSTREAM_SIZE || (server !== undefined && !hasAccess(server.spec))) return undefined;
+  /** Empty if the grid provides the weights. */
+  #weightsSourceOf({ model, server, weights }: Entry): Pick<FoundModel, 'digest' | 'registrations'> {
+    if (model.size !== UPSTREAM_SIZE || (server !== undefined && isSelfContained(server))) return {};
     const offered = this.#permittedOffers(model.name).filter((one) => isServedBy(one, model));
-    return [...new Set(offered.flatMap(({ registration, replica }) => registration ?? replica?.job ?? []))];
+    const hasDigest = (one: OfferedModel): boolean => one.weights !== undefined && one.registration === one.weights;
+    if (offered.length > 0 && offered.every(hasDigest)) return { digest: weights };
+    return { registrations: [...new Set(offered.flatMap(({ registration, replica }) => registration ?? replica?.job ?? []))] };
   }
 
   /** A device that may not run the model must not make its name ambiguous. */
@@ -419,7 +425,8 @@ export class ModelCatalog {
       images: imageInputOf({ stored: row, serving: this.#serving, offering }),
       hasReadImages: hasPassed(trial ?? row?.trial, 'images'),
       ...this.#serverTraits(model),
-      registrations: this.#registrationsOf(entry),
+      ...this.#weightsSourceOf(entry),
+      definition: entry.definition,
       fixedName: this.#fixedNameOf(entry),
     };
     // Until a server has run, it gets images but is not listed as reading them.

@@ -367,8 +367,12 @@ export interface FoundModel extends ServerAbilities<boolean> {
   /** The context of a chat, if that in `model` is the lower limit of a server's embeddings. */
   readonly chatContextSize?: number | undefined;
   readonly variants?: ServerVariants | undefined;
-  /** The `registration` or job of each server that offers the model now. Undefined if the grid provides its weights. */
+  /** The `registration` or job of each server that offers the model now. Undefined if the grid can identify its weights. */
   readonly registrations?: readonly string[] | undefined;
+  /** Set if all upstreams of the model report a digest of its weights. */
+  readonly digest?: string | undefined;
+  /** For a model server, this identifies its answers in place of the model's hash. See `definitionOf`. */
+  readonly definition?: string | undefined;
   /** Changes with the files that upstreams report for the model. */
   readonly weights?: string | undefined;
   /** Set if devices offer another model under this name, or if it first meant another upstream model. Requests must use this one. */

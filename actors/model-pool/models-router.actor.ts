@@ -79,7 +79,11 @@ export const modelsRouterActor = defineActor({
       const chatContextSize = same.find((one) => one.chatContextSize)?.chatContextSize;
       const variants = first.model.size === UPSTREAM_SIZE ? joinVariants(same.flatMap((one) => one.variants ?? [])) : undefined;
       const traits = { model, isContextAssumed, chatContextSize, variants, ...abilities, kind: same.find((one) => one.kind)?.kind };
-      return withLargestContext({ ...first, ...traits, pool: entry.router, images, hasReadImages, createdAt });
+      const unidentified = same.some((one) => one.registrations) && {
+        registrations: same.flatMap((one) => one.registrations ?? []),
+        digest: undefined,
+      };
+      return withLargestContext({ ...first, ...traits, ...unidentified, pool: entry.router, images, hasReadImages, createdAt });
     }
 
     function open(found: FoundModel): RouterEntry {

@@ -17,7 +17,7 @@ export const UpstreamReport = z.object({
   ...abilitiesFrom(() => z.literal(true).optional()),
   /** Tells different files apart that servers offer under one id. */
   weights: z.string().max(100).optional(),
-  /** Stays the same only while the weights do: their digest, or else a random id that ends when the server may have loaded others. */
+  /** Equals `weights` if that is a current digest. Otherwise a random id, which changes when the agent sees the server restart or reload. */
   registration: z.string().max(100).optional(),
   /** The context of a chat, if `contextSize` is the lower limit of the server's embeddings. */
   chatContextSize: z.int().positive().optional(),

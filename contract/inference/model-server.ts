@@ -52,6 +52,8 @@ export interface ServerTraits {
   readonly areImagesAssumed?: boolean | undefined;
   readonly isContextAssumed?: true | undefined;
   readonly kind?: ModelKind | undefined;
+  /** The server reported them before its limits or placement were changed, and has not run since. */
+  readonly isInherited?: true | undefined;
 }
 
 export interface ServerJob {

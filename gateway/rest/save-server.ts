@@ -3,6 +3,7 @@ import { isDeepStrictEqual } from 'node:util';
 import { checkPools } from '#actors/job/job-pools.ts';
 import { checkLocalSandbox } from '#actors/job/local-agent-work.ts';
 import { admitSpec } from '#actors/job/submission-service.ts';
+import { definitionOf } from '#actors/model-pool/server-definition.ts';
 import { checkNewName } from '#actors/services/models/name-checks.ts';
 import type { Principal } from '#actors/tenant/tenant.protocol.ts';
 import { NO_TIME_LIMIT } from '#contract/inference/model-server.ts';
@@ -41,12 +42,23 @@ export async function saveServer(
 
   await checkNewName(store, models, name);
   const definition: unknown = JSON.parse(JSON.stringify([spec, tenant, by.keyId, port, startSeconds, idleSeconds]));
-  const same = (await store.listModelServers()).find(
+  const rows = await store.listModelServers();
+  const same = rows.find(
     (row) =>
       row.order.serverModel === serverModel &&
       isDeepStrictEqual([row.spec, row.tenant, row.keyId, row.order.port, row.order.startSeconds, row.idleSeconds ?? null], definition),
   );
-  const server = same ?? { order, idleSeconds, spec, tenant, keyId: by.keyId, createdAt };
+  // A stopped server cannot report its kind and context again, and earlier answers are found only with them.
+  const traits = rows.find((row) => definitionOf(row) === definitionOf({ spec, order }))?.traits;
+  const server = same ?? {
+    order,
+    idleSeconds,
+    spec,
+    tenant,
+    keyId: by.keyId,
+    createdAt,
+    ...(traits && { traits: { ...traits, isInherited: true } }),
+  };
   if (!(await store.saveModelServer(server))) {
     const fix = `choose another name, or first run \`corpgrid models rm ${name}\``;
     throw new GridError('CONFLICT', `the grid stores a model with the name ${name}`, { path: 'name', fix });

@@ -40,6 +40,9 @@ describeRealGridUi('tables and batches', (ui) => {
 
     upstream.release();
     await button('Run').click();
+    await page.getByRole('alert').getByText('cannot tell whether echo still has the weights').waitFor();
+    await checkView(page, 'table-question');
+    await button('Keep its 1 answer').click();
     await page.getByText('2 of 2 rows answered (1 answer reused)').waitFor();
     expect(await download('Download tickets-answers.csv')).toBe(
       '\ufeffid;Text;team;error\r\n+1;Müller;"MÜLLER\n\nWHO?";\r\n2;slow;"SLOW\n\nWHO?";\r\n',
@@ -73,6 +76,8 @@ describeRealGridUi('tables and batches', (ui) => {
     await page.getByLabel('First rows only').fill('2');
     await button('Download more-answers.csv').waitFor({ state: 'detached' });
     await button('Run').click();
+    await button('Ask all rows again').click();
+    await page.getByText('2 of 2 rows answered', { exact: true }).waitFor();
     await page.getByText('These are the first rows only').waitFor();
     await button('Add a question').click();
     await page.getByLabel('Choices').nth(1).fill('yes, no');
@@ -108,21 +113,22 @@ describeRealGridUi('tables and batches', (ui) => {
     await ui.grid.startAgent('bob', { more: ['--upstream', upstream.url] });
     await waitUntil('the model is offered', async () => (await ui.grid.client.models()).some(({ name }) => name === 'reader'));
     const page = await ui.open('/models/reader');
-    async function run(expected: string): Promise<void> {
+    async function run(expected: string, reply?: string): Promise<void> {
       await page.getByRole('button', { name: 'Run', exact: true }).click();
+      if (reply !== undefined) await page.getByRole('button', { name: reply }).click();
       await page.getByText(expected).waitFor();
     }
     await dropFiles(page, [docs]);
     await run('2 of 2 rows answered');
     await writeFiles(top, { 'docs/a.txt': 'edited', 'docs/below/c.txt': 'c' });
-    await run('3 of 3 rows answered (1 answer reused)');
+    await run('3 of 3 rows answered (1 answer reused)', 'Keep its 1 answer');
 
     await page.getByLabel('Folder to add').setInputFiles(docs);
-    await run('3 of 3 rows answered (3 answers reused)');
+    await run('3 of 3 rows answered (3 answers reused)', 'Keep its 3 answers');
     await writeFiles(top, { 'docs/d.txt': 'd' });
     await run('cannot tell whether the folder docs has changed');
     await page.getByLabel('Folder to add').setInputFiles(docs);
-    await run('4 of 4 rows answered');
+    await run('4 of 4 rows answered', 'Ask all rows again');
   });
 
   it.each(['dropped', 'picked'])('never runs the old version of a %s script that was edited', async (how) => {

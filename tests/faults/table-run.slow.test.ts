@@ -60,18 +60,18 @@ it('every row gets exactly one answer, although the client, a machine and the co
 
   // A trial keeps the other answers, and an empty row fails the command.
   await chmod(path.join(folder, 'out.csv'), 0o600);
-  expect(await corpgrid(...COMMAND, '--limit', '2')).toMatchObject({ code: 0 });
+  expect(await corpgrid(...COMMAND, '--limit', '2', '--same-weights')).toMatchObject({ code: 0 });
   for (const name of ['out.csv', 'out.csv.answers']) expect((await stat(path.join(folder, name))).mode & 0o777).toBe(0o600);
   expect(await readFile(path.join(folder, 'replaced-table/out.csv'), 'utf8')).toContain('\n119;');
   await appendFile(path.join(folder, 'in.csv'), '120;new\r\n121;\r\n');
-  const again = await corpgrid(...COMMAND, '--json');
+  const again = await corpgrid(...COMMAND, '--json', '--same-weights');
   expect(again).toMatchObject({ code: 1, stderr: expect.stringContaining('line 123: there is no text') });
   expect(JSON.parse(again.stdout)).toMatchObject({ rows: 122, reused: 120, sent: 1, failed: 1 });
   for (const name of ['in.csv', './in.csv']) expect(await corpgrid(...COMMAND, '--table', name)).toMatchObject({ code: 2 });
 
   // A corrected table moves aside.
   await appendFile(path.join(folder, 'out.csv'), 'my note\r\n');
-  const { edited, ...counts } = JSON.parse((await corpgrid(...COMMAND, '--json')).stdout);
+  const { edited, ...counts } = JSON.parse((await corpgrid(...COMMAND, '--json', '--same-weights')).stdout);
   expect(counts).toMatchObject({ reused: 121, sent: 0 });
   expect(await readFile(path.join(edited.folder, 'out.csv'), 'utf8')).toContain('my note');
   expect((await readdir(folder)).filter((name) => name.startsWith('replaced'))).toEqual(['replaced-table', 'replaced-table-2']);
@@ -114,7 +114,7 @@ it('a table survives a slower run, and a folder’s private files stay private',
   const run = (...more: string[]) => corpgrid('batches', 'run', '--model', 'echo', '--each', 'docs', '--table', 'docs.csv', ...more);
   await chmod(path.join(folder, 'docs/private/s.txt'), 0o600);
   expect(await run('--exclude', 'private/*')).toMatchObject({ code: 0, stderr: expect.stringContaining('1 of 1 row') });
-  expect(await run()).toMatchObject({ code: 0, stderr: expect.not.stringContaining('moved') });
+  expect(await run('--same-weights')).toMatchObject({ code: 0, stderr: expect.not.stringContaining('moved') });
   for (const name of ['docs.csv', 'docs.csv.answers']) expect((await stat(path.join(folder, name))).mode & 0o777).toBe(0o600);
 });
 
@@ -134,7 +134,7 @@ it('the fingerprint follows the weights of an upstream and the length of truncat
   }
 });
 
-it('answers of an upstream that reveals nothing are reused only under the same registration', async () => {
+it('the user decides about the answers of an upstream that reveals nothing', async () => {
   const upstream = await echoUpstream((prompt) => prompt === 'late');
   const grid = await startTestGrid();
   const registrations = async () => (await grid.client.callableModel('echo').catch(() => undefined))?.registrations?.join();
@@ -145,18 +145,37 @@ it('answers of an upstream that reveals nothing are reused only under the same r
   }
   await grid.startAgent('a', { more: ['--upstream', upstream.url] });
   await waitUntil('the model is offered', async () => Boolean(await registrations()));
-  const { corpgrid } = await userFolder(grid, { 'in.csv': 'id,Text\n1,early\n2,late\n' });
-  const run = async (): Promise<unknown> => JSON.parse((await corpgrid(...COMMAND, '--json')).stdout);
-  const first = run();
+  const { corpgrid, folder } = await userFolder(grid, { 'in.csv': 'id,Text\n1,early\n2,late\n' });
+  const run = async (...more: string[]): Promise<unknown> => JSON.parse((await corpgrid(...COMMAND, '--json', ...more)).stdout);
+  const refusal = (cause: string) => ({ code: 1, stderr: expect.stringMatching(`${cause}[^]*--same-weights.*2 answers.*--ask-again`) });
+  const first = corpgrid(...COMMAND);
   await waitUntil('one row is answered', async () => (await grid.client.batches(1)).data[0]?.request_counts.completed === 1);
   await reload('second');
   upstream.release();
-  // The request that was in flight had reached the earlier weights too.
-  expect(await first).toMatchObject({ reused: 0, sent: 4, failed: 0 });
-  expect(await run()).toMatchObject({ reused: 2, sent: 0 });
-  // The agent has not yet noticed this one.
-  Object.assign(upstream.card, { root: 'third' });
-  expect(await run()).toMatchObject({ reused: 0, sent: 2, failed: 0 });
+  expect(await first).toMatchObject(refusal('was restarted'));
+  expect(await run('--same-weights')).toMatchObject({ reused: 2, sent: 0, failed: 0 });
+  expect(await corpgrid(...COMMAND)).toMatchObject(refusal('cannot tell whether echo'));
+
+  const { stdout } = await corpgrid(...COMMAND, '--ask-again', '--no-wait');
+  expect(stdout).toContain('repeat this command without --ask-again');
+  await waitUntil('the batch has ended', () => hasLostInput(grid));
+  expect(await run()).toMatchObject({ reused: 2, sent: 0, failed: 0 });
+
+  const batches = async () => (await grid.client.batches(10)).data.length;
+  for (const [reply, count] of [
+    ['y', 2],
+    ['n', 3],
+  ] as const) {
+    const env = { ...process.env, CORPGRID_CREDENTIALS: 'none', CORPGRID_URL: grid.url, CORPGRID_KEY: grid.adminKey };
+    const command = [process.execPath, CORPGRID, ...COMMAND].map((word) => `'${word}'`).join(' ');
+    const terminal = spawn('script', ['-qefc', command, '/dev/null'], { cwd: folder, env });
+    const exit = once(terminal, 'exit');
+    let printed = '';
+    terminal.stdout.on('data', (chunk: Buffer) => void (printed += chunk.toString()));
+    await waitUntil('the command asks', () => printed.includes('Keep its 2 answers?'));
+    terminal.stdin.write(`${reply}\n`);
+    expect([(await exit)[0], await batches()], printed).toEqual([0, count]);
+  }
 });
 
 it('a model that is changed during a run gives no mixed table', async () => {
@@ -204,10 +223,10 @@ it('a folder gives the same rows in each run, and --no-wait leaves none of them 
     code: 1,
     stderr: expect.stringContaining('.draft.txt: the file is hidden'),
   });
-  const second = await run('--table', 'docs/second.csv', '--exclude', '.draft.txt');
+  const second = await run('--table', 'docs/second.csv', '--exclude', '.draft.txt', '--same-weights');
   expect(second).toMatchObject({
     code: 0,
-    stderr: 'checking whether the model’s server has changed\n2 of 2 rows answered in docs/second.csv (2 answers reused)\n',
+    stderr: '2 of 2 rows answered in docs/second.csv (2 answers reused)\n',
   });
   expect(await readFile(path.join(folder, 'docs/second.csv'), 'utf8')).toBe('file,answer,error\r\ndocs/a.txt,A,\r\ndocs/more/b.txt,B,\r\n');
 });

@@ -21,12 +21,19 @@ export function fakeGrid(reply: (body: Body) => object = (body) => said(promptOf
   const batches: Batch[] = [];
   const grid = { fingerprint: 'one', context: 256, losesResponse: false, reply, files, batches, sent: [] as Body[] };
   const served = { registrations: undefined as string[] | undefined };
+  /** Without a reply, a question fails the run. */
+  const user = { keeps: undefined as boolean | undefined, questions: [] as string[] };
+  const deleted = new Set<string>();
   const store = (lines: object[]): string | null =>
     lines.length === 0 ? null : String(files.push(lines.map((line) => JSON.stringify(line)).join('\n')) - 1);
   const api: TableHost['api'] = {
     callableModel: async (id) => ({ id, kind, fingerprint: grid.fingerprint, context_length: grid.context, ...served }),
     addFile: async (form) => ({ id: String(files.push(await (form.get('file') as Blob).text()) - 1) }),
-    openFile: async (id) => new Response(files[Number(id)]),
+    async openFile(id) {
+      if (deleted.has(id)) throw new GridError('NOT_FOUND', `No such File object: ${id}`);
+      return new Response(files[Number(id)]);
+    },
+    deleteFile: async (id) => deleted.add(id),
     batches: async () => ({ data: batches.toReversed() }),
     async createBatch(order) {
       const open = { status: 'in_progress', errors: null, output_file_id: null, error_file_id: null, created_at: 0 };
@@ -48,13 +55,18 @@ export function fakeGrid(reply: (body: Body) => object = (body) => said(promptOf
       return (batches[Number(id)] = { ...batch, status: 'completed', output_file_id: only(false), error_file_id: only(true) });
     },
   };
-  const host: TableHost = { api, follow: (poll) => poll().catch(poll), onProgress() {} };
+  async function keepsAnswers(cause: string, answers: string): Promise<boolean> {
+    user.questions.push(`${cause}: ${answers}`);
+    if (user.keeps === undefined) throw new GridError('CONFLICT', cause);
+    return user.keeps;
+  }
+  const host: TableHost = { api, follow: (poll) => poll().catch(poll), onProgress() {}, keepsAnswers };
 
-  async function plan(given: Parameters<typeof writeFiles>[1], flags: Partial<TableFlags>, place?: string) {
+  async function plan(given: Parameters<typeof writeFiles>[1], flags: Partial<TableFlags>, place?: string, stored?: StoredAnswers) {
     const folder = place ?? (await temporaryFolder('table'));
     await writeFiles(folder, given);
     const source = 't.csv' in given ? { csv: 't.csv', prompt: '{text}' } : 't.jsonl' in given && { jsonl: 't.jsonl', prompt: '{text}' };
-    return planTable(host, new Packing(folder), { model: 'm', ...source, ...flags });
+    return planTable(host, new Packing(folder), { model: 'm', ...source, ...flags }, stored);
   }
   async function run(
     given: Parameters<typeof plan>[0],
@@ -63,11 +75,11 @@ export function fakeGrid(reply: (body: Body) => object = (body) => said(promptOf
     stored?: StoredAnswers,
     place?: string,
   ) {
-    const planned = await plan(given, flags, place);
-    await planned.start(stored);
+    const planned = await plan(given, flags, place, stored);
+    await planned.start();
     await planned.finish();
     const bytes = Buffer.concat([...planned.bytes(format)]);
     return { bytes, text: bytes.toString(), failures: planned.failures(), notes: planned.failureNotes(), stored: planned.stored };
   }
-  return Object.assign(grid, { api, served, plan, run });
+  return Object.assign(grid, { api, served, user, plan, run });
 }

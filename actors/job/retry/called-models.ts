@@ -7,14 +7,21 @@ import type { CalledModel, JobRow } from '#store/rows.ts';
 /** A model's name can mean another model later, so a job records those that it calls, and those behind the results that it takes. */
 
 /** @param name as the request has it, which may be an alias */
-export function calledModel(name: string, { model, settings, weights }: Pick<FoundModel, 'model' | 'settings' | 'weights'>): CalledModel {
+export function calledModel(name: string, found: Pick<FoundModel, 'model' | 'settings' | 'weights' | 'definition'>): CalledModel {
+  const { model, settings, weights, definition = model.sha256 } = found;
   const { kind, kvCache, sampling, system, effort, templateVariables, template, truncate } = settings;
   const answering = [model.contextSize, weights, kind, kvCache, sampling, system, effort, templateVariables, template, truncate];
-  return { name, sha256: model.sha256, settings: sha256Hex(Buffer.from(canonicalJson(JSON.parse(JSON.stringify(answering))))) };
+  return { name, sha256: definition, settings: sha256Hex(Buffer.from(canonicalJson(JSON.parse(JSON.stringify(answering))))) };
 }
 
 /** Recorded for any name that was not found, because the model may exist later. */
 export const MISSING_MODEL: CalledModel = { name: '', sha256: '', settings: '' };
+
+/** Whether the job has called a model that only its upstream's digest identifies. Agents see a new digest at their next poll. */
+export async function hasPolledModel({ findModel }: Pick<Services, 'findModel'>, { calledModels = [] }: JobRow): Promise<boolean> {
+  for (const { name } of calledModels) if ((await findModel?.(name))?.digest !== undefined) return true;
+  return false;
+}
 
 /** Why the models of an earlier job may now answer otherwise, or null. */
 export async function modelChange({ findModel }: Pick<Services, 'findModel'>, { spec, calledModels }: JobRow): Promise<string | null> {
@@ -23,7 +30,8 @@ export async function modelChange({ findModel }: Pick<Services, 'findModel'>, { 
   for (const { name, sha256, settings } of calledModels) {
     if (sha256 === MISSING_MODEL.sha256) return 'it asked for a model that did not exist';
     const found = await findModel?.(name);
-    if (found?.model.sha256 !== sha256) return `the model ${name} was replaced or removed`;
+    if (found == null || calledModel(name, found).sha256 !== sha256) return `the model ${name} was replaced or removed`;
+    if (found.registrations !== undefined) return `the grid cannot tell whether the model ${name} still has the same weights`;
     if (calledModel(name, found).settings !== settings) return `the settings of the model ${name} changed`;
   }
   return null;
@@ -33,7 +41,7 @@ export async function modelChange({ findModel }: Pick<Services, 'findModel'>, { 
 export async function modelReplacement({ findModel }: Pick<Services, 'findModel'>, { calledModels = [] }: JobRow): Promise<string | null> {
   for (const { name, sha256 } of calledModels) {
     const found = await findModel?.(name);
-    if (found != null && found.model.sha256 !== sha256) return `the model ${name} was replaced`;
+    if (found != null && calledModel(name, found).sha256 !== sha256) return `the model ${name} was replaced`;
   }
   return null;
 }

@@ -97,7 +97,7 @@ export class ServerReplicas {
   constructor(args: ServerReplicasArgs) {
     this.#args = args;
     const traits: ServerTraits | undefined = args.server.traits;
-    this.#wasReady = traits !== undefined;
+    this.#wasReady = traits !== undefined && traits.isInherited !== true;
   }
 
   /** Whether the pool may stop without leaving a job behind. */

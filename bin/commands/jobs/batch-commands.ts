@@ -68,7 +68,7 @@ const TABLE_FLAGS = [
   'limit',
   'maxTokens',
   'truncate',
-  'revision',
+  'askAgain',
   'sameWeights',
   'table',
 ] as const;
@@ -102,8 +102,8 @@ export function batchCommands(program: Command): void {
     .option('--schema <file>', 'JSON Schema of an object; each field becomes a column')
     .option('--query <text>', 'query of a reranker')
     .option('--truncate', 'embed or rerank the start of a text that is longer than the context')
-    .option('--revision <text>', 'a new text asks about all rows again, and later runs keep it', once)
-    .option('--same-weights', 'also reuse the answers that the model’s server gave before it restarted')
+    .option('--same-weights', 'keep earlier answers without a question if the grid cannot identify the model’s weights')
+    .option('--ask-again', 'discard all earlier answers, also for later runs')
     .option('--limit <n>', 'ask only about the first rows')
     .option('--max-tokens <n>', 'longest answer, including its reasoning (default: 1024)')
     .option('--table <file>', 'write the table with the answers to this CSV or JSONL file (default: stdout)')

@@ -1,17 +1,21 @@
 import { createReadStream, existsSync, realpathSync, statSync } from 'node:fs';
 import path from 'node:path';
 import { Readable } from 'node:stream';
+import { isDeepStrictEqual } from 'node:util';
 
 import { CLI } from '#bin/terminal/cli-name.ts';
+import { canAsk, confirm } from '#bin/terminal/confirm.ts';
 import { movedLines } from '#bin/terminal/job-summary.ts';
 import { EXIT, note, printJson, printResult } from '#bin/terminal/print.ts';
 import { listenerOf, withProgress } from '#bin/terminal/progress.ts';
+import { GridError } from '#runtime/errors.ts';
 import { escapeGlob } from '#runtime/files/glob.ts';
 import type { TableFormat } from '#sdk/client/batches/output-table.ts';
 import { planTable, type TableFlags } from '#sdk/client/batches/plan-table.ts';
+import { hasEnded } from '#sdk/client/batches/progress.ts';
 import { CUT, DEFAULT_MAX_TOKENS } from '#sdk/client/batches/questions.ts';
 import { ANSWERS_SUFFIX } from '#sdk/client/batches/side-files.ts';
-import type { Answer, StoredAnswers, TableHost, TableRun } from '#sdk/client/batches/table-run.ts';
+import { NO_ANSWERS, type StoredAnswers, type TableHost, type TableRun } from '#sdk/client/batches/table-run.ts';
 import { follow } from '#sdk/client/follow.ts';
 import { counted } from '#sdk/client/pack/amounts.ts';
 import { Packing } from '#sdk/client/pack/packing.ts';
@@ -59,21 +63,18 @@ function answersFileOf({ table = TO_STDOUT, csv, jsonl, json }: TableOptions): s
   return file;
 }
 
-/** The first line of the file has all but the answers, and each other line has an id, its answer and the answer's registrations. */
+/** The first line of the file has all but the answers, and each other line has an id and its answer. */
 async function readAnswers(file: string | null): Promise<StoredAnswers> {
-  const answers = new Map<string, Answer>();
+  const answers = new Map<string, string>();
   let head: Omit<StoredAnswers, 'answers'> | undefined;
   try {
     for await (const lines of file === null || !existsSync(file)
       ? []
       : readLines({ name: file, bytes: createReadStream(file), warn() {} })) {
       head ??= JSON.parse(lines.shift() ?? '') as typeof head;
-      for (const line of lines) {
-        const [id, text, registrations] = JSON.parse(line) as [string, string, (string[] | null)?];
-        answers.set(id, { text, registrations: registrations ?? undefined });
-      }
+      for (const line of lines) answers.set(...(JSON.parse(line) as [string, string]));
     }
-    return { batches: head === undefined ? [] : [...head.batches], answers };
+    return head === undefined ? NO_ANSWERS : { batches: [...head.batches], revisions: { ...head.revisions }, answers };
   } catch {
     throw badFlag('--table', `${file} does not have the answers of an earlier run`, 'move it away, or name another table');
   }
@@ -82,11 +83,17 @@ async function readAnswers(file: string | null): Promise<StoredAnswers> {
 async function saveAnswers(file: string | null, { answers, ...head }: StoredAnswers, readers: Readers): Promise<void> {
   async function* blocks(): AsyncGenerator<Uint8Array> {
     const lines = [JSON.stringify(head)];
-    for (const [id, { text, registrations }] of answers)
-      if (lines.push(JSON.stringify([id, text, registrations])) === 1_000) yield Buffer.from(`${lines.splice(0).join('\n')}\n`);
+    for (const answer of answers) if (lines.push(JSON.stringify(answer)) === 1_000) yield Buffer.from(`${lines.splice(0).join('\n')}\n`);
     if (lines.length > 0) yield Buffer.from(`${lines.join('\n')}\n`);
   }
   if (file !== null) await saveFile(file, blocks(), '--table', readers);
+}
+
+async function keepsAnswers(cause: string, answers: string): Promise<boolean> {
+  if (canAsk()) note(`${cause}.`);
+  const isKept = canAsk() ? await confirm(`Keep its ${answers}? Otherwise all rows are asked again.`) : null;
+  if (isKept !== null) return isKept;
+  throw new GridError('CONFLICT', cause, { fix: `add --same-weights to keep its ${answers}, or --ask-again to ask about all rows again` });
 }
 
 export async function runOnTable(options: TableOptions): Promise<void> {
@@ -112,27 +119,36 @@ export async function runOnTable(options: TableOptions): Promise<void> {
         api,
         follow: (poll, isOver) => follow(poll, isOver, listener, { signal }),
         onProgress: (text) => progress.update(text),
+        keepsAnswers(cause, answers) {
+          progress.end();
+          return keepsAnswers(cause, answers);
+        },
       };
-      const planned = await planTable(host, packing, options, stored.answers.size > 0);
+      const planned = await planTable(host, packing, options, stored);
       for (const warning of packing.warnings) note(`warning: ${warning}`);
       readers = readersOf(packing.locations, table);
       // A folder that cannot be written must fail before the work.
       if (stored.answers.size === 0) await saveAnswers(answersFile, stored, answerReaders());
       try {
-        await planned.start(stored);
-        if (planned.restartNote !== undefined) note(planned.restartNote);
-        if (options.wait) await planned.finish();
+        await planned.start();
+        const { revisions } = planned.stored;
+        // The discarded answers must stay so, even if this run never ends.
+        if (!isDeepStrictEqual(revisions, stored.revisions)) await saveAnswers(answersFile, { ...stored, revisions }, answerReaders());
+        if (options.wait || planned.batches.length === 0) await planned.finish();
       } catch (error) {
         progress.end();
-        if (planned.batches.length > 0) note(wayBack(planned));
+        if (!planned.batches.every(hasEnded)) note(wayBack(planned, options));
         throw error;
       }
       return planned;
     });
-    if (!options.wait && run.batches.length > 0) return printResult(options, summaryOf(run), wayBack(run));
+    if (!options.wait && run.batches.length > 0) return printResult(options, summaryOf(run), wayBack(run, options));
     async function onSaved({ edited }: MovedAside): Promise<void> {
       // A trial on the first rows must not drop the answers of the others.
-      const kept = limit === undefined ? run.stored : { ...stored, answers: new Map([...stored.answers, ...run.stored.answers]) };
+      const kept =
+        limit === undefined
+          ? run.stored
+          : { ...run.stored, batches: stored.batches, answers: new Map([...stored.answers, ...run.stored.answers]) };
       if (answersFile !== null && edited !== undefined && existsSync(answersFile)) {
         const copy = path.join(edited.folder, path.basename(answersFile));
         await saveFile(copy, createReadStream(answersFile), '--table', readersOf([answersFile], copy));
@@ -144,10 +160,10 @@ export async function runOnTable(options: TableOptions): Promise<void> {
   });
 }
 
-function wayBack({ batches, dependsOnServer }: TableRun): string {
+function wayBack({ batches }: TableRun, { askAgain }: TableOptions): string {
   const cancel = batches.map(({ id }) => `\`${CLI} batches cancel ${id}\``).join(' and ');
-  const later = dependsOnServer ? '. If the model’s server stops meanwhile, as an idle one may, add --same-weights' : '';
-  return `the grid continues the work: repeat this command to get the table, or stop it with ${cancel}${later}`;
+  const command = askAgain === true ? 'this command without --ask-again' : 'this command';
+  return `the grid continues the work: repeat ${command} to get the table, or stop it with ${cancel}`;
 }
 
 function summaryOf({ rows, counts, batches }: TableRun): object {

@@ -14,8 +14,10 @@ export interface ModelObject {
   readonly owned_by: string;
   /** Changes with the model's file, and with the settings that influence its answers. */
   readonly fingerprint: string;
-  /** Only for a model whose weights the grid does not provide. Its weights are known to be the same as long as one of these ids stays. */
+  /** Only if the grid cannot identify the weights: an id for each server of the model, which changes when the grid sees it restart. */
   readonly registrations?: readonly string[];
+  /** Only if upstreams report a digest of the weights. It is as old as their agents' last poll. */
+  readonly digest?: string;
   /** The tokens of prompt and completion together. Null if the model's server has not reported them. */
   readonly context_length: number | null;
   /** Null if no device has reported it, and no admin has set it. */
@@ -23,10 +25,11 @@ export interface ModelObject {
   readonly input_modalities: readonly ('text' | 'image' | 'audio')[];
 }
 
-export function fingerprintOf({ model, settings, weights }: Pick<FoundModel, 'model' | 'settings' | 'weights'>): string {
+export function fingerprintOf(found: Pick<FoundModel, 'model' | 'settings' | 'weights' | 'definition'>): string {
+  const { model, settings, weights, definition = model.sha256 } = found;
   const { kvCache, sampling, system, effort, template, templateVariables } = settings;
   const truncatedAt = settings.truncate && model.contextSize;
-  const traits = { model: model.sha256, weights, kvCache, sampling, system, effort, template, templateVariables, truncatedAt };
+  const traits = { model: definition, weights, kvCache, sampling, system, effort, template, templateVariables, truncatedAt };
   return sha256Hex(Buffer.from(JSON.stringify(traits))).slice(0, 16);
 }
 
@@ -39,6 +42,7 @@ export function modelObject(name: string, { model, createdAt, kind, ...found }: 
     owned_by: 'corpgrid',
     fingerprint: fingerprintOf({ model, ...found }),
     ...(found.registrations && { registrations: found.registrations }),
+    ...(found.digest !== undefined && { digest: found.digest }),
     context_length: knownContext({ model, ...found }) ?? null,
     kind: kind ?? null,
     input_modalities: kind === 'transcription' ? ['audio'] : listsImages(found) ? ['text', 'image'] : ['text'],

@@ -31,15 +31,17 @@ export interface CallableModel {
   readonly id: string;
   readonly kind: ModelKind | null;
   readonly fingerprint: string;
-  /** Only for the model of an upstream. Its weights are known to be the same as long as one of these ids stays. */
+  /** Only if the grid cannot identify the weights: an id for each server of the model, which changes when the grid sees it restart. */
   readonly registrations?: readonly string[] | undefined;
+  /** Only if upstreams report a digest of the weights. It is as old as their agents' last poll. */
+  readonly digest?: string | undefined;
   readonly context_length: number | null;
 }
 
 const batch = (id: string): string => `/v1/batches/${encodeURIComponent(id)}`;
 
 /** Models, and the OpenAI-compatible routes that use them. */
-export function modelRoutes({ call }: RouteCalls, { get, post, postSlow, open }: Verbs) {
+export function modelRoutes({ call }: RouteCalls, { get, post, postSlow, open, remove }: Verbs) {
   return {
     models: () => call('GET /api/models'),
     /** By name or alias. */
@@ -78,6 +80,7 @@ export function modelRoutes({ call }: RouteCalls, { get, post, postSlow, open }:
     completionReceipt: (id: string) => call('GET /api/receipts/:id', { params: { id } }),
     addFile: (form: FormData) => postSlow<{ id: string }>('/v1/files', form),
     openFile: (id: string) => open({ path: `/v1/files/${encodeURIComponent(id)}/content` }),
+    deleteFile: (id: string) => remove<object>(`/v1/files/${encodeURIComponent(id)}`),
     createBatch: (order: { input_file_id: string; endpoint: string; completion_window: string; metadata?: object }) =>
       post<Batch>('/v1/batches', order),
     batches: (limit: number) => get<{ data: Batch[] }>('/v1/batches', { limit }),

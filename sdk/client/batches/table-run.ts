@@ -10,34 +10,32 @@ import type { InputTable } from './input-table.ts';
 import { freeNames, tableBytes, type TableFormat } from './output-table.ts';
 import { hasEnded, problemLines, progressMeter } from './progress.ts';
 import { answerOf, DEFAULT_COLUMN, type Question, type Questions, type rowFiller } from './questions.ts';
-import { type Failure, failureLines, failureOf, linesOfFile, type ResponseLine } from './responses.ts';
+import { type Failure, failureLines, failureOf, linesOfFile, type ResponseLine, uploadFile } from './responses.ts';
+import { WeightsCheck, type WeightsHost } from './weights-check.ts';
 
 /**
  * Asks a model about each row of a table, for the CLI and the web UI: `planTable`, then `start`, `finish` and `bytes`.
  *
  * A request's `custom_id` is a hash of the model's fingerprint and the request, so equal rows are sent once, and an answer is valid wherever
  * it is found: in what the caller has stored, or in an earlier batch. Those batches are recognized by a digest in their metadata.
- * A server may get other weights under the same name, so its answers are valid only while one of the registrations of their time lasts.
+ * A `WeightsCheck` decides whether answers still count if the grid cannot identify the model's weights. If they do not, the table gets a
+ * new revision, which is part of the hash.
  */
-
-export interface Answer {
-  readonly text: string;
-  /** Those that the model had when it answered. */
-  readonly registrations: CallableModel['registrations'];
-}
 
 /** What a caller may keep for the next run. */
 export interface StoredAnswers {
   /** The ended batches whose answers are all among these, so that they need not be read again. */
   readonly batches: readonly string[];
   /** By `custom_id`. */
-  readonly answers: ReadonlyMap<string, Answer>;
+  readonly answers: ReadonlyMap<string, string>;
+  /** By a model's fingerprint: when the user last had all rows asked again, in ms since 1970. */
+  readonly revisions: Readonly<Record<string, number>>;
 }
 
-export interface TableHost {
-  readonly api: Pick<GridApi, 'callableModel' | 'addFile' | 'openFile' | 'createBatch' | 'batches' | 'batch'>;
-  /** Repeats `poll` until `isOver`, also through an outage of the grid. */
-  readonly follow: <T>(poll: () => Promise<T>, isOver: (state: T) => boolean) => Promise<T>;
+export const NO_ANSWERS: StoredAnswers = { batches: [], answers: new Map(), revisions: {} };
+
+export interface TableHost extends WeightsHost {
+  readonly api: WeightsHost['api'] & Pick<GridApi, 'createBatch' | 'batches' | 'batch'>;
   readonly onProgress: (text: string) => void;
 }
 
@@ -48,8 +46,6 @@ const SEARCHED_BATCHES = 100;
 const NO_TEXT = 'there is no text for the prompt';
 
 type Problem = Omit<Failure, 'where'>;
-
-const RESTARTED: Problem = { reason: 'the model’s server was restarted or reloaded during the run, and may have other weights' };
 
 export const digestOf = (...parts: unknown[]): string => sha256Of(Buffer.from(JSON.stringify(parts))).slice(0, 32);
 
@@ -63,9 +59,11 @@ interface Plan {
   readonly model: CallableModel;
   readonly questions: Questions;
   readonly table: InputTable;
-  readonly revision: string;
-  /** Restarts do not count, so the latest batch with a request decides whether it has an answer. */
+  readonly stored: StoredAnswers;
+  /** The context at which texts are truncated, if they are. */
+  readonly truncatedAt: number | null;
   readonly sameWeights: boolean;
+  readonly askAgain: boolean;
   readonly fillerOf: ReturnType<typeof rowFiller>;
   readonly metadata: { readonly table: string; readonly model: string; readonly name: string };
 }
@@ -75,23 +73,31 @@ export class TableRun {
   batches: readonly Batch[] = [];
   /** The requests that needed no batch, and those that this run has uploaded. */
   readonly counts = { reused: 0, sent: 0 };
-  /** Set by `start` if it has sent requests again only because the model's server has restarted. */
-  restartNote: string | undefined;
   readonly #host: TableHost;
   readonly #plan: Plan;
   /** For each row, the ids of its questions, or why it is not sent. */
-  readonly #rows: (readonly string[] | string)[];
+  #rows: (readonly string[] | string)[] = [];
   /** The first row and the question of each id. */
   readonly #requests = new Map<string, readonly [row: number, question: Question]>();
-  readonly #answers = new Map<string, Answer>();
+  readonly #answers = new Map<string, string>();
   readonly #problems = new Map<string, Problem>();
   readonly #collected = new Set<string>();
-  #registrations: CallableModel['registrations'];
+  readonly #weights: WeightsCheck;
+  #revision = 0;
 
   constructor(host: TableHost, plan: Plan) {
     this.#host = host;
     this.#plan = plan;
-    this.#registrations = plan.model.registrations;
+    this.#weights = new WeightsCheck(host, plan.model, plan.sameWeights);
+  }
+
+  /** Identifies the requests, and forgets all that belongs to another revision. */
+  #setRevision(revision: number): void {
+    const plan = this.#plan;
+    this.#revision = revision;
+    this.batches = [];
+    this.counts.reused = 0;
+    for (const known of [this.#requests, this.#answers, this.#problems, this.#collected]) known.clear();
     this.#rows = plan.table.rows.map(({ problem, isBlank }, row) => {
       if (isBlank === true) return [];
       const fill = plan.fillerOf(row);
@@ -100,65 +106,54 @@ export class TableRun {
         const texts: string[] = [];
         const body = question.body((template) => (texts[texts.length] = fill(template)));
         if (texts.includes('')) return NO_TEXT;
-        const id = digestOf(plan.model.fingerprint, plan.revision, body);
+        const id = digestOf(plan.model.fingerprint, revision, plan.truncatedAt, body);
         if (!this.#requests.has(id)) this.#requests.set(id, [row, question]);
         return id;
       });
     });
   }
 
-  /** Whether the answers last only as long as the model's server runs. */
-  get dependsOnServer(): boolean {
-    return this.#registrations !== undefined;
-  }
-
   get rows(): number {
-    return this.#rows.length;
+    return this.#plan.table.rows.length;
   }
 
-  /** Collects earlier answers, joins the running batches that have missing ones, and submits the rest. */
-  async start(stored: StoredAnswers = { batches: [], answers: new Map() }): Promise<void> {
+  /** Collects earlier answers, joins the running batches that have missing ones, and submits the rest. @throws what `keepsAnswers` throws */
+  async start(): Promise<void> {
     const { api, follow } = this.#host;
-    const { sameWeights, metadata } = this.#plan;
-    const acceptStored = (): void => stored.answers.forEach((answer, id) => this.#accept(id, answer));
-    if (!sameWeights) acceptStored();
-    const isAllKept = !sameWeights && this.#answers.size === stored.answers.size;
+    const { model, stored, askAgain, metadata } = this.#plan;
+    const earlier = await this.#retry(() => batchesOf(this.#host, metadata.table));
+    const revisions = earlier.map((batch) => Number(batch.metadata?.['revision']) || 0);
+    this.#setRevision(Math.max(stored.revisions[model.fingerprint] ?? 0, ...revisions));
+    if (askAgain) return this.#askAgain();
+    for (const [id, answer] of stored.answers) if (this.#requests.has(id)) this.#answers.set(id, answer);
+    if (this.#answers.size > 0) this.#weights.usesStored();
+    const isAllKept = this.#answers.size === stored.answers.size;
     const running: Batch[] = [];
-    for (const found of await this.#retry(() => batchesOf(this.#host, metadata.table))) {
+    for (const found of earlier) {
       const batch = found.status === 'cancelling' ? await follow(() => api.batch(found.id), hasEnded) : found;
       if (!hasEnded(batch)) running.push(batch);
       else if (isAllKept && stored.batches.includes(batch.id)) this.#collected.add(batch.id);
       // Its files may have been deleted. The requests are then sent again.
-      else if (this.#answers.size < this.#requests.size) await this.#retry(() => this.#collect(batch)).catch(() => {});
-      if (sameWeights) await this.#retry(() => this.#noteUnanswered(batch)).catch(() => {});
+      else if (this.#answers.size < this.#requests.size) await this.#retry(() => this.#collectEarlier(batch)).catch(() => {});
     }
-    if (sameWeights) acceptStored();
     const inputs = new Map<Batch, string[]>();
     for (const batch of this.#answers.size < this.#requests.size ? running : []) {
       // A batch that has ended since has lost its input.
-      const collect = async (): Promise<void> => this.#collect(await api.batch(batch.id));
+      const collect = async (): Promise<void> => this.#collectEarlier(await api.batch(batch.id));
       await this.#retry(async () => inputs.set(batch, await this.#usableIds(batch))).catch(() => this.#retry(collect).catch(() => {}));
     }
+    if (!(await this.#weights.keeps(this.#answers.size))) return this.#askAgain();
     const missing = new Set([...this.#requests.keys()].filter((id) => !this.#answers.has(id)));
     this.counts.reused = this.#answers.size;
     for (const [batch, ids] of inputs) this.#join(batch, ids, missing);
-    const outdated = [...missing].filter((id) => this.#problems.get(id) === RESTARTED).length;
-    const cause = `the model’s server has restarted and may have other weights, so it computes ${counted(outdated, 'earlier answer')} again`;
-    if (outdated > 0) this.restartNote = `${cause}. If its weights are the same, cancel this batch and use --same-weights`;
     this.#problems.clear();
     await this.#send(missing);
   }
 
-  #accept(id: string, answer: Answer): void {
-    if (!this.#requests.has(id) || this.#answers.has(id) || (this.#plan.sameWeights && this.#problems.has(id))) return;
-    if (this.#isCurrent(answer)) this.#answers.set(id, answer);
-    else this.#problems.set(id, RESTARTED);
-  }
-
-  /** A batch has asked again for these, so an earlier answer may be one of other weights. A cancelled batch was unwanted. */
-  async #noteUnanswered(batch: Batch): Promise<void> {
-    const file = hasEnded(batch) ? (batch.status === 'completed' ? batch.error_file_id : null) : batch.input_file_id;
-    for await (const { custom_id: id } of linesOfFile<ResponseLine>(this.#host.api, file)) this.#problems.set(id, { reason: '' });
+  async #askAgain(): Promise<void> {
+    // The time orders revisions that were made without knowing of each other.
+    this.#setRevision(Math.max(Date.now(), this.#revision + 1));
+    await this.#send(new Set(this.#requests.keys()));
   }
 
   async #send(ids: ReadonlySet<string>): Promise<void> {
@@ -169,23 +164,14 @@ export class TableRun {
     }
   }
 
-  /** Waits for the batches, and collects their answers and failures. Answers from before an upstream's restart are requested once more. */
+  /** Waits for the batches, and collects their answers and failures. They then count as delivered. @throws what `keepsAnswers` throws */
   async finish(): Promise<void> {
-    if (this.batches.length === 0) return;
-    await this.#wait();
-    const outdated = new Set([...this.#requests.keys()].filter((id) => !this.#answers.has(id) && this.#problems.get(id) === RESTARTED));
-    if (outdated.size === 0 || this.batches.some(({ status }) => status !== 'completed')) return;
-    await this.#send(outdated);
-    await this.#wait();
-  }
-
-  #isCurrent({ registrations = [] }: Answer): boolean {
-    const now = this.#registrations;
-    // A server that the grid has started for this run may already have stopped.
-    if (now === undefined || (now.length === 0 && this.batches.length > 0)) return true;
-    const lasting = now.filter((id) => registrations.includes(id)).length;
-    // The answer may be from a server that another has replaced. A run continues with its own answers, but a later one does not.
-    return lasting > 0 && (this.batches.length > 0 || lasting === Math.min(now.length, registrations.length));
+    while (this.batches.length > 0) {
+      await this.#wait();
+      if (await this.#weights.keeps(this.#answers.size)) break;
+      await this.#askAgain();
+    }
+    await this.#weights.deliver();
   }
 
   async #wait(): Promise<void> {
@@ -197,14 +183,7 @@ export class TableRun {
       return this.batches.every(hasEnded);
     };
     await follow(poll, (isOver) => isOver);
-    const now = this.#registrations && (await this.#retry(() => api.callableModel(this.#plan.model.id)).catch(() => undefined));
-    if (now?.registrations?.length && now.fingerprint === this.#plan.model.fingerprint) this.#registrations = now.registrations;
-    for (const [id, answer] of this.#answers) {
-      if (this.#isCurrent(answer)) continue;
-      this.#answers.delete(id);
-      this.#problems.set(id, RESTARTED);
-      this.counts.reused = Math.min(this.counts.reused, this.#answers.size);
-    }
+    await this.#weights.waitedFor(this.batches);
     for (const batch of this.batches) {
       await this.#retry(() => this.#collect(batch));
       await this.#retry(async () => {
@@ -215,7 +194,9 @@ export class TableRun {
 
   /** The answers of this run's rows. */
   get stored(): StoredAnswers {
-    return { batches: [...this.#collected], answers: this.#answers };
+    const { stored, model } = this.#plan;
+    const revisions = { ...stored.revisions, ...(this.#revision > 0 && { [model.fingerprint]: this.#revision }) };
+    return { batches: [...this.#collected], answers: this.#answers, revisions };
   }
 
   /** One for each row that lacks an answer. */
@@ -234,7 +215,6 @@ export class TableRun {
     if (notes.length === 0) return [];
     if (!generatesText(kind ?? undefined) && failures.some(({ code }) => code === 'context_length_exceeded'))
       notes.push('to use only the start of a long text, add --truncate, or choose "Truncate long texts" in the form');
-    if (failures.some(({ reason }) => reason === RESTARTED.reason)) notes.push('if its weights are the same, use --same-weights');
     notes.push(`the column "${this.#addedNames().at(-1)}" has each reason. A second run sends only new and failed rows`);
     if (
       kind === null &&
@@ -252,9 +232,8 @@ export class TableRun {
   /** The table with a column for each answer, and `error`. */
   bytes(format: TableFormat): Generator<Uint8Array> {
     const { table, questions } = this.#plan;
-    const scores =
-      questions.endpoint === BATCH_ENDPOINTS.rerank && asRelevances(Array.from(this.#answers.values(), ({ text }) => Number(text)));
-    const answers = new Map(Array.from(this.#answers, ([id, { text }], at) => [id, scores ? String(scores[at]) : text]));
+    const scores = questions.endpoint === BATCH_ENDPOINTS.rerank && asRelevances(Array.from(this.#answers.values(), Number));
+    const answers = new Map(Array.from(this.#answers, ([id, text], at) => [id, scores ? String(scores[at]) : text]));
     return tableBytes(table, format, this.#addedNames(), (row) => {
       const ids = this.#rows[row];
       const cells = questions.all.flatMap((question, at) => {
@@ -272,7 +251,7 @@ export class TableRun {
     const digests = new Set<string>();
     for (const [row, ids] of this.#rows.entries()) {
       for (const [at, id] of typeof ids === 'string' ? [] : ids.entries()) {
-        const answer = this.#answers.get(id)?.text;
+        const answer = this.#answers.get(id);
         if (answer !== undefined) digests.add(digestOf(table.csv?.head, table.rows[row]?.text, questions.all[at]?.columns, answer));
       }
     }
@@ -300,6 +279,16 @@ export class TableRun {
     return this.#host.follow(request, () => true);
   }
 
+  async #collectEarlier(batch: Batch): Promise<void> {
+    const before = this.#answers.size;
+    try {
+      await this.#collect(batch);
+    } finally {
+      // A broken download has added answers too.
+      if (this.#answers.size > before) await this.#weights.uses(batch);
+    }
+  }
+
   async #collect(batch: Batch): Promise<void> {
     const { fingerprint } = this.#plan.model;
     let hasOthers = false;
@@ -314,7 +303,10 @@ export class TableRun {
       if (typeof answer !== 'string') this.#problems.set(id, answer);
       else if (question.cells(answer) === undefined)
         this.#problems.set(id, { reason: 'the answer is not a JSON object with only the fields of the schema' });
-      else this.#accept(id, { text: answer, registrations: response?.model_registrations });
+      else {
+        this.#answers.set(id, answer);
+        this.#weights.saw(response?.model_registrations);
+      }
     }
     if (!hasOthers && hasEnded(batch)) this.#collected.add(batch.id);
   }
@@ -363,15 +355,12 @@ export class TableRun {
   async #submit(lines: string[]): Promise<Batch> {
     const { api } = this.#host;
     const { questions, metadata } = this.#plan;
-    const form = new FormData();
-    form.set('purpose', 'batch');
-    form.set('file', new Blob(lines), 'requests.jsonl');
-    const { id } = await this.#retry(() => api.addFile(form));
+    const id = await this.#retry(() => uploadFile(api, 'requests.jsonl', lines));
     const order = {
       input_file_id: id,
       endpoint: questions.endpoint,
       completion_window: '24h',
-      metadata: { ...metadata, delete_input: 'true' },
+      metadata: { ...metadata, ...(await this.#weights.newMarker()), revision: String(this.#revision), delete_input: 'true' },
     };
     let tries = 0;
     return this.#retry(async () => {

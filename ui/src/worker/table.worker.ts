@@ -48,15 +48,14 @@ const runner = {
     flags: TableFlags,
     format: 'csv' | 'jsonl',
     onProgress: TableHost['onProgress'],
-    onRestart: (note: string) => void,
+    keepsAnswers: TableHost['keepsAnswers'],
   ): Promise<Outcome<AnsweredTable>> {
     return outcomeOf(async () => {
       mountFiles(files);
       const api = createGridHttp({ base: '', key, fetch: (url, init) => fetch(url, init) });
       const packing = new Packing('/', { fromFlags: true });
-      const run = await planTable({ api, follow, onProgress }, packing, flags);
+      const run = await planTable({ api, follow, onProgress, keepsAnswers }, packing, flags);
       await run.start();
-      if (run.restartNote !== undefined) onRestart(run.restartNote);
       await run.finish();
       const content = new Blob(Array.from(run.bytes(format), (bytes) => new Uint8Array(bytes)));
       const notes = [...run.failureNotes(), ...packing.warnings];

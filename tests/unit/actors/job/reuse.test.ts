@@ -43,7 +43,7 @@ async function sceneOf(stage: Stage) {
   async function outcome(id: string) {
     await stage.host.advance(5_000);
     const ran = commands.splice(0).map(({ process }) => process?.argv?.[1] ?? '');
-    const isRunning = (await jobService.summary(id, null)).state === 'running';
+    const isRunning = ['queued', 'running'].includes((await jobService.summary(id, null)).state);
     const receipts = isRunning ? [] : (await Array.fromAsync(await jobService.receipts(id, null, null))).flat();
     for (const receipt of receipts) expect(verifyReceipt(receipt, { sha256, verify }).checks.filter(({ ok }) => !ok)).toEqual([]);
     const reports = await jobService.shardReports(id, { from: 0, to: 100 }, null);
@@ -54,6 +54,7 @@ async function sceneOf(stage: Stage) {
     ...grid,
     broken,
     addDevice,
+    outcome,
     first: await addDevice('first'),
     async run(array: string, fields: object = {}, tenant?: string) {
       const id = newId();
@@ -201,7 +202,7 @@ async function afterCallingModel(grid: Awaited<ReturnType<typeof sceneOf>>) {
   grid.broken.clear();
   const change = (model: object, settings: object = {}) =>
     findModel.mockResolvedValue({ model: { ...found.model, ...model }, settings: { ...DEFAULT_SETTINGS, ...settings } });
-  return { id, run, change, record: () => grid.store.addCalledModels(id, [calledModel('m', found)]) };
+  return { id, run, change, found, findModel, record: () => grid.store.addCalledModels(id, [calledModel('m', found)]) };
 }
 
 for (const [what, model, settings, ran] of [
@@ -219,6 +220,23 @@ for (const [what, model, settings, ran] of [
     change(model, settings);
     expect((await run('1-1')).ran).toEqual(ran);
   });
+
+scenario('the cache takes no result of a model whose weights the grid cannot identify', async (grid) => {
+  const { run, found, findModel, record } = await afterCallingModel(grid);
+  await record();
+  findModel.mockResolvedValue({ ...found, registrations: [] });
+  expect((await run('1-1')).ran).toEqual(['1']);
+});
+
+scenario('the cache waits for the next poll of an upstream’s digest', async (grid) => {
+  const { run, found, findModel, record } = await afterCallingModel(grid);
+  await record();
+  findModel.mockResolvedValue({ ...found, digest: 'old' });
+  const { id, summary } = await run('1-1');
+  expect(summary.state).toBe('queued');
+  findModel.mockResolvedValue({ ...found, digest: 'new', weights: 'new' });
+  expect((await grid.outcome(id)).ran).toEqual(['1']);
+});
 
 scenario('the cache takes no result of a job whose models are unknown', async (grid) => {
   expect((await (await afterCallingModel(grid)).run('1-1')).ran).toEqual(['1']);

@@ -110,7 +110,7 @@
           {/if}
         </Section>
         {#if may('POST /v1/batches') && !isSpeech}
-          {#key name}<TableForm model={name} hasFile={Boolean(facts)} kind={model.kind ?? (facts ? kindOf(facts) : undefined)} />{/key}
+          {#key name}<TableForm model={name} kind={model.kind ?? (facts ? kindOf(facts) : undefined)} />{/key}
           <BatchList bind:this={batchList} names={[name, ...model.settings.aliases]} />
         {/if}
         {#if model.stored && !isSpeech}<FitSection {model} query={fitQuery} onload={mayLoad ? (device) => act('load', device) : undefined} />{/if}

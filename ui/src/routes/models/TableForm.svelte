@@ -28,19 +28,15 @@
   import FileDrop from '../jobs/new/FileDrop.svelte';
 
   /** The form of `corpgrid batches run --model`. */
-  const { model, kind, hasFile }: { model: string; kind: ModelKind | undefined; hasFile: boolean } = $props();
+  const { model, kind }: { model: string; kind: ModelKind | undefined } = $props();
   const { key } = useSession();
   const LABELS: Record<string, string> = { '--prompt': 'Prompt', '--ask': 'Question', '--choices': 'Choices', '--schema': 'JSON Schema', '--query': 'Query' };
-  const SAME_WEIGHTS = 'The server has the same weights';
-  const inFormWords = (note: string): string => note.replace('--same-weights', `“${SAME_WEIGHTS}” under “More options”`);
   /** Patterns skip hidden files. */
   const SCHEMA_FILE = '.schema.json';
   const TABLE = /\.([ct]sv|jsonl|ndjson)$/i;
 
   let files = $state.raw<readonly DroppedFile[]>([]);
-  const form = $state({ prompt: '', query: '', schema: '', isTable: false, areDocuments: false, truncate: false, revision: '', limit: null as number | null, maxTokens: null as number | null });
-  /** It holds for one run, so no draft keeps it. */
-  let sameWeights = $state(false);
+  const form = $state({ prompt: '', query: '', schema: '', isTable: false, areDocuments: false, truncate: false, limit: null as number | null, maxTokens: null as number | null });
   const questions = $state([{ column: '', text: '', choices: '' }]);
   // A run continues only with the same texts, so they last as long as the tab.
   const draftName = $derived(`corpgrid.table.${key.slice(-6)}.${model}`);
@@ -52,11 +48,12 @@
     Object.assign(form, kept.form);
     questions.splice(0, Infinity, ...kept.questions);
   });
-  const hasOptions = $derived(form.limit !== null || form.maxTokens !== null || form.schema !== '' || form.truncate || form.revision !== '' || sameWeights || (kind === undefined && form.query !== ''));
+  const hasOptions = $derived(form.limit !== null || form.maxTokens !== null || form.schema !== '' || form.truncate || (kind === undefined && form.query !== ''));
   /** A result is shown only beside the settings that it was made with. */
   const settings = $derived(JSON.stringify([model, form, questions.filter(({ column, text, choices }) => column + text + choices !== '')]));
   let step = $state<string | null>(null);
-  let restartNote = $state('');
+  /** The question whether to keep answers, while the run waits for the reply. */
+  let doubt = $state.raw<{ cause: string; answers: string; resolve: (keeps: boolean) => void } | null>(null);
   let result = $state.raw<(AnsweredTable & { name: string; input: typeof files; settings: string }) | null>(null);
   let drop: FileDrop;
   let task: UploadTask<TableRunner> | null = null;
@@ -94,7 +91,15 @@
     }
     const pairs = (field: 'text' | 'choices'): string[] => questions.flatMap((each) => (each[field].trim() ? `${each.column.trim() || 'answer'}=${each[field]}` : []));
     const texts = { prompt: form.prompt || undefined, query: form.query || undefined, schema: form.schema.trim() ? SCHEMA_FILE : undefined };
-    return { model, ...source, ...texts, revision: form.revision, sameWeights, ask: pairs('text'), choices: pairs('choices'), truncate: form.truncate, limit: form.limit ?? undefined, maxTokens: form.maxTokens ?? undefined };
+    return { model, ...source, ...texts, ask: pairs('text'), choices: pairs('choices'), truncate: form.truncate, limit: form.limit ?? undefined, maxTokens: form.maxTokens ?? undefined };
+  }
+
+  async function keepsAnswers(cause: string, answers: string): Promise<boolean> {
+    const { promise, resolve } = Promise.withResolvers<boolean>();
+    doubt = { cause, answers, resolve };
+    const keeps = await promise;
+    doubt = null;
+    return keeps;
   }
 
   async function run(): Promise<void> {
@@ -108,14 +113,11 @@
     const origin = { input: files, settings };
     ifPossible(() => sessionStorage.setItem(draftName, JSON.stringify([form, questions])));
     result = null;
-    restartNote = '';
     step = 'reading the files';
     task = new UploadTask<TableRunner>(new Worker(new URL('../../worker/table.worker.ts', import.meta.url), { type: 'module' }));
     try {
       const onProgress = proxy((text: string) => void (step &&= text));
-      const onRestart = proxy((note: string) => void (restartNote = inFormWords(note)));
-      result = { name, ...origin, ...(await task.call((remote) => remote.run(key, all, flags, format, onProgress, onRestart), (path) => LABELS[path] ?? 'Files')) };
-      sameWeights = false;
+      result = { name, ...origin, ...(await task.call((remote) => remote.run(key, all, flags, format, onProgress, proxy(keepsAnswers)), (path) => LABELS[path] ?? 'Files')) };
       expirePickedFolders();
     } catch (failure) {
       if (!isCancellation(failure)) throw failure;
@@ -159,15 +161,18 @@
       {#if kind === undefined}
         <TextField label="Query" hint="Only for a reranker. The server has not said what kind this model is." bind:value={form.query} />
       {/if}
-      {#if !hasFile}
-        <CheckField label={SAME_WEIGHTS} hint="Also reuses the answers that it gave before it restarted." bind:checked={sameWeights} />
-        <TextField label="Revision" hint="A new text asks about all rows again, as after a provider has changed the model." bind:value={form.revision} />
-      {/if}
     </Fold>
-    {#if step !== null}
+    {#if doubt !== null}
+      <Notice tone="warn" role="alert">
+        <p>{doubt.cause}.</p>
+        <div class="flow">
+          <Button onclick={() => doubt?.resolve(true)}>Keep its {doubt.answers}</Button>
+          <Button onclick={() => doubt?.resolve(false)}>Ask all rows again</Button>
+        </div>
+      </Notice>
+    {:else if step !== null}
       <Notice tone="note" role="status">
         <p>{step}</p>
-        {#if restartNote !== ''}<p>{restartNote}</p>{/if}
         <p class="quiet">If you leave, the batch continues. Run the same form again to get its table.</p>
       </Notice>
     {:else if result !== null && result.input === files && result.settings === settings}
@@ -175,7 +180,7 @@
       <Notice tone={failed === 0 ? 'good' : 'bad'} role="status">
         <p><b>{count(rows - failed)} of {counted(rows, 'row')} answered</b>{reused === 0 ? '' : ` (${counted(reused, 'answer')} reused)`}</p>
         {#if rows === form.limit}<p>These are the first rows only. For all rows, clear that field under “More options”.</p>{/if}
-        {#each notes as note, at (at)}<p>{inFormWords(note)}</p>{/each}
+        {#each notes as note, at (at)}<p>{note}</p>{/each}
         <p><Button onclick={() => saveFile(name, content)}>Download {name}</Button></p>
       </Notice>
     {/if}

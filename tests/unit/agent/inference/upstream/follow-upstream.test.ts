@@ -1,8 +1,4 @@
-import { once } from 'node:events';
-import { createServer } from 'node:http';
-import type { AddressInfo } from 'node:net';
-
-import { expect, it, onTestFinished, vi } from 'vitest';
+import { expect, it, vi } from 'vitest';
 
 import { followUpstream } from '#agent/follow-upstream.ts';
 import { createHttpClient } from '#agent/inference/http-engine/http-client.ts';
@@ -103,12 +99,18 @@ it('ends the replicas of an upstream that has stopped, and offers its models aga
   expect(await after(listing)).toEqual([1, false]);
 });
 
-it('notices that Ollama has another model under the same name', async () => {
+const LOCAL_FILE = { model_info: { 'general.parameter_count': 1 } };
+
+it.for([
+  ['Ollama', LOCAL_FILE, true],
+  ['Ollama’s cloud', { ...LOCAL_FILE, remote_host: 'https://ollama.example' }, false],
+  ['a server that imitates Ollama', {}, false],
+] as const)('notices that %s has another model under the same name, and trusts only the digest of a file', async ([, shown, isTrusted]) => {
   const version = (created: number) => ({
     '/v1/models': json({ data: [{ id: 'a', created }] }),
     '/api/tags': json({ models: [{ name: 'a', size: 1, digest: `digest ${created}` }] }),
   });
-  const replies = { ...version(1), '/api/show': json({ parameters: 'num_ctx 64' }), '/api/ps': json({ models: [] }) };
+  const replies = { ...version(1), '/api/show': json({ parameters: 'num_ctx 64', ...shown }), '/api/ps': json({ models: [] }) };
   const { url } = await scriptedHttp(replies);
   const timers: (() => void)[] = [];
   const host = { scheduler: { after: (_ms: number, run: () => void) => timers.push(run) } } as unknown as Host;
@@ -118,7 +120,18 @@ it('notices that Ollama has another model under the same name', async () => {
   Object.assign(replies, version(2));
   timers.pop()?.();
   await vi.waitUntil(() => timers.length > 0, 30_000);
-  expect(offers.reports).toMatchObject([{ weights: 'digest 2', registration: 'digest 2' }]);
+  expect(offers.reports).toMatchObject([{ weights: 'digest 2' }]);
+  expect(offers.reports?.[0]?.registration === 'digest 2').toBe(isTrusted);
+
+  // The digest does not count while the server does not confirm it.
+  const trusted = [];
+  for (const reply of [json({}, 503), version(2)['/v1/models']]) {
+    replies['/v1/models'] = reply;
+    timers.pop()?.();
+    await vi.waitUntil(() => timers.length > 0, 30_000);
+    trusted.push(offers.reports?.[0]?.registration === 'digest 2');
+  }
+  expect(trusted).toEqual([false, isTrusted]);
 });
 
 it('starts a new registration after llama-server has restarted between two polls', async () => {
@@ -187,24 +200,4 @@ it('polls at once after a failed request, and counts that restart once', async (
   Object.assign(replies, { '/v1/models': listing, '/props': json({ media_marker: 'two' }) });
   await poll(5_000);
   expect(registrations.size).toBe(2);
-});
-
-it.runIf(process.platform === 'linux')('notices that any server on loopback has restarted between two polls', async () => {
-  const server = createServer((_request, response) => response.setHeader('connection', 'close').end('{"data":[{"id":"a"}]}'));
-  onTestFinished(() => void server.close());
-  await once(server.listen(0, '127.0.0.1'), 'listening');
-  const { port } = server.address() as AddressInfo;
-  const timers: (() => void)[] = [];
-  const host = { scheduler: { after: (_ms: number, run: () => void) => timers.push(run) } } as unknown as Host;
-  const offers = new UpstreamOffers();
-  await followUpstream(`http://127.0.0.1:${port}/v1`, { log: logRecord() }, host, offers);
-  const changes = [];
-  for (const restarts of [false, true, false]) {
-    const before = offers.reports?.[0]?.registration;
-    if (restarts) await once(server.close().listen(port, '127.0.0.1'), 'listening');
-    timers.pop()?.();
-    await vi.waitUntil(() => timers.length > 0, 30_000);
-    changes.push(offers.reports?.[0]?.registration !== before);
-  }
-  expect(changes).toEqual([false, true, false]);
 });

@@ -381,7 +381,7 @@ describe('a repeated run', () => {
     });
     const { text, stored } = await grid.run(table('a', 'b'));
     expect(text).toBe('n,text,answer,error\n0,a,one,\n1,b,,the model or its settings were changed during the run\n');
-    expect([...stored.answers.values()]).toEqual([{ text: 'one' }]);
+    expect([...stored.answers.values()]).toEqual(['one']);
     Object.assign(grid, { fingerprint: 'one', reply: () => said('one') });
     expect((await grid.run(table('a', 'b'))).text).toBe('n,text,answer,error\n0,a,one,\n1,b,one,\n');
   });
@@ -410,16 +410,6 @@ describe('a repeated run', () => {
     await (await grid.plan(table('a'), { maxTokens: 5 })).start();
     await grid.run(table('a'), { maxTokens: 500 });
     expect(grid.sent).toMatchObject([{ max_tokens: 500 }]);
-  });
-
-  it('uses no answer of another revision, also for a row that has failed', async () => {
-    const grid = fakeGrid(() => said('old'));
-    const { stored } = await grid.run(table('a'));
-    grid.reply = () => ({ error: { message: 'busy' } });
-    expect((await grid.run(table('a'), { revision: '2' }, 'csv', stored)).failures).toHaveLength(1);
-    grid.reply = () => said('new');
-    for (const _ of [1, 2]) expect((await grid.run(table('a'), { revision: '2' }, 'csv', stored)).text).toContain('0,a,new,');
-    expect(grid.sent).toHaveLength(3);
   });
 
   it('creates no second batch if the response to the first was lost', async () => {
