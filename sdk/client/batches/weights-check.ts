@@ -18,12 +18,14 @@ export interface WeightsHost {
   readonly keepsAnswers: (cause: string, answers: string) => Promise<boolean>;
 }
 
+const hasOthers = (ids: readonly string[], known: readonly string[]): boolean => ids.some((id) => !known.includes(id));
+
 export class WeightsCheck {
   readonly #host: WeightsHost;
   readonly #model: CallableModel;
   readonly #sameWeights: boolean;
   /** The distinct lists of the model's registrations since the last decision. */
-  readonly #seen = new Map<string, ReadonlySet<string>>();
+  readonly #seen = new Map<string, readonly string[]>();
   readonly #markers = new Set<string>();
   #current: CallableModel['registrations'];
   #usesFinishedRun = false;
@@ -43,7 +45,7 @@ export class WeightsCheck {
   }
 
   saw(registrations: readonly string[] = []): void {
-    this.#seen.set(registrations.join(), new Set(registrations));
+    this.#seen.set(registrations.join(), registrations);
   }
 
   usesStored(): void {
@@ -88,7 +90,7 @@ export class WeightsCheck {
     if (this.#usesFinishedRun) return `The grid cannot tell whether ${id} still has the weights that answered an earlier run`;
     // Servers may join or leave, but one that takes another's place may have loaded other weights.
     const lists = [...this.#seen.values()];
-    const isReplaced = lists.some((one) => lists.some((other) => !one.isSubsetOf(other) && !other.isSubsetOf(one)));
+    const isReplaced = lists.some((one) => lists.some((other) => hasOthers(one, other) && hasOthers(other, one)));
     return isReplaced ? `A server of ${id} was restarted or reloaded after the run began, and may have other weights` : null;
   }
 
