@@ -24,7 +24,7 @@ const Manifest = z.object({
 const TAG = 'py3-none-any';
 
 /** Users' requirements name the wheels of these versions. Each gets today's client, with the version that pip expects from its name. */
-export const EARLIER_VERSIONS = ['0.1.0', '0.2.0', '0.3.0', '0.4.0'];
+export const EARLIER_VERSIONS = ['0.1.0', '0.2.0', '0.3.0', '0.4.0', '0.5.0'];
 
 export interface Wheel {
   /** pip takes the package's name and version from the name of the file. */
