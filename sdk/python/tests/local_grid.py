@@ -63,6 +63,13 @@ class LocalGrid:
         self._reply_of(worker)
         return worker
 
+    def replace_workers(self) -> None:
+        """As when their machine is lost."""
+        for job in self._jobs.values():
+            for worker in job["workers"]:
+                worker.communicate()
+            job["workers"] = [self._start(job["spec"]) for _ in job["workers"]]
+
     def _reply_of(self, worker: Any) -> bytes:
         while True:
             header_size, body_size = struct.unpack("<II", worker.stdout.read(8))

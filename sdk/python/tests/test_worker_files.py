@@ -185,7 +185,7 @@ def test_an_append_keeps_the_earlier_lines() -> None:
 
 
 def test_concurrent_calls_cannot_overwrite_each_others_file() -> None:
-    with corpgrid.Executor(1) as executor:
+    with corpgrid.Executor(2) as executor:
         gate = Future[None]()
         first, second = (executor.submit(lambda text, _: write({"a": text}), text, gate) for text in "12")
         gate.set_result(None)

@@ -10,7 +10,7 @@ from dataclasses import dataclass, field
 from typing import Any, Protocol
 
 from ._pickling import Packed, Reference, pickle_whole
-from ._worker.messages import Control, Inputs, Settings
+from ._worker.messages import Control, Inputs, Settings, Turn
 
 TARGET_SECONDS = 0.1
 """Long enough that the overhead of a shard, a few milliseconds, does not matter."""
@@ -61,11 +61,11 @@ class Call:
                 self.receiver.set_exception(error)
 
 
-def shard_of(batch: list[Call], is_whole: bool = False) -> tuple[bytes, list[Reference]]:
+def shard_of(batch: list[Call], is_whole: bool = False, turn: Turn | None = None) -> tuple[bytes, list[Reference]]:
     """The input of a batch, and the file sets that it needs. `is_whole`: the worker must not leave any call for later."""
     files = {name: reference for call in batch for name, reference in call.function.files + call.arguments.files + call.settings.files}
     calls = [(call.function.pickled, call.arguments.pickled, call.settings.pickled, call.control, call.inputs) for call in batch]
-    return pickle.dumps((calls, is_whole), 5), list(files.values())
+    return pickle.dumps((calls, is_whole, turn), 5), list(files.values())
 
 
 class Batcher:

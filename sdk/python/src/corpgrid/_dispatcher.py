@@ -30,7 +30,7 @@ from ._connection import Connection
 from ._console import Console, notice, printable
 from ._decode import malformed
 from ._dependencies import add_results, futures_of, has_failed, when_decided
-from ._earlier_calls import EarlierCalls
+from ._earlier_calls import EarlierCalls, replaced_error
 from ._errors import ConflictError, GridError, NotReproducibleError, ResultError
 from ._failures import MAX_REPEATS, Failure, options_fix
 from ._files.inputs import Inputs
@@ -41,10 +41,10 @@ from ._kept import KeptOutput
 from ._open_job import JobState, OpenJob
 from ._options import Options
 from ._outcomes import FAILED_STARTS, ONE_WORKER_FIX, Record, ending_of, needs_same_process, read_records, show_printed
-from ._pickling import Packed
+from ._pickling import Packed, Reference
 from ._preparation import Session
 from ._worker.kept import read_result
-from ._worker.messages import Outcome
+from ._worker.messages import Outcome, Turn
 
 _BATCHES_PER_APPEND = 64
 _POLL_SECONDS = 1
@@ -77,7 +77,8 @@ class Dispatcher:
         self._options = options
         self._console = Console(options.progress)
         self._batcher = Batcher()
-        self._earlier = EarlierCalls() if options.max_workers == 1 else None
+        self._earlier = EarlierCalls() if options.is_single else None
+        self._has_had_job = False
         self._preparing = threading.RLock()
         self._session: Session | None = None
         self._lock = threading.RLock()
@@ -199,6 +200,8 @@ class Dispatcher:
         """For the next calls. They get new workers if the program has loaded edited code, or has changed the files that it sends."""
         session = self.session()
         if session.refresh(is_thorough, self.unfinished == 0):
+            if self._earlier:
+                self._earlier.is_due_new_pool = True
             self._is_outdated = True
         return session.settings
 
@@ -274,7 +277,8 @@ class Dispatcher:
 
     def _has_room(self) -> bool:
         job, session = self._job, self._session
-        if not self._waiting or session is None:
+        # The next shard of a single worker depends on how the last one has ended.
+        if not self._waiting or session is None or (self._earlier and self._held is not _Held.NONE):
             return False
         if job is None:
             return True
@@ -333,7 +337,7 @@ class Dispatcher:
         session, job = self._session, None
         try:
             examined = len(self._waiting)
-            if session.catch_up():
+            if not self._earlier and session.catch_up():
                 self._is_outdated = True
             job = self._open_job(session)
             with self._lock:
@@ -353,7 +357,7 @@ class Dispatcher:
                 if not is_awaited:
                     self._can_receive.notify()
             if batches:
-                job.append(first, [shard_of(batch) for batch in batches], is_awaited)
+                job.append(first, [self._shard_of(session, batch, first) for batch in batches], is_awaited)
         except Exception as error:
             if isinstance(error, ConflictError) and job is not None:
                 job.state = JobState.REFUSING
@@ -361,6 +365,14 @@ class Dispatcher:
                 self.abort(error.with_traceback(None), job)
         with self._lock:
             self._can_receive.notify()
+
+    def _shard_of(self, session: Session, batch: list[Call], index: int) -> tuple[bytes, list[Reference]]:
+        if self._earlier is None:
+            return shard_of(batch)
+        updates, contents = session.updates()
+        self._earlier.is_complete &= not updates
+        data, files = shard_of(batch, turn=Turn(index, updates))
+        return data, [*files, *contents]
 
     def _open_job(self, session: Session) -> OpenJob:
         with self._lock:
@@ -370,13 +382,19 @@ class Dispatcher:
             self._job = None
         if job is not None:
             self._close_job(job)
-        if self._is_outdated:
+        # The files of a single worker have changed since its job was described.
+        if self._is_outdated or (self._earlier and self._has_had_job):
             self._is_outdated = False  # First, because the program may reload another module meanwhile.
             try:
+                repetitions = self._earlier.repetitions() if self._earlier else []
+                with self._lock:
+                    self._submitted += len(repetitions)
+                    self._waiting.extendleft(reversed(repetitions))
                 session.describe()
             except Exception:
                 self._is_outdated = True
                 raise
+        self._has_had_job = True
         kind = OpenJob if self._options.durable else CalledJob
         job = kind(session.connection, lambda error: self._explain("waiting for the coordinator", error.message))
         add = functools.partial(session.inputs.add, was_returned=session.outputs.returned.has) if session.may_repeat else None
@@ -406,7 +424,7 @@ class Dispatcher:
                     self.abort(error.with_traceback(None), job)
                 with self._lock:
                     self._held = _Held.NONE
-                    if self._state is _State.CLOSING:
+                    if self._state is _State.CLOSING or (self._earlier and self._waiting):
                         self._can_send.notify()
         if job is not None:
             self._close_job(job)
@@ -495,6 +513,9 @@ class Dispatcher:
                 self._read_log(job)
                 has_read_log = True
             records = ending if isinstance(ending, list) else []
+            if records and records[0].outcome == Outcome.REPLACED:
+                self._replace(job, replaced_error("so were its successors"))
+                continue
             if self._earlier and records and not records[0].has_history:
                 self._earlier.clear()
             if self._earlier and self._earlier.is_complete:
@@ -512,6 +533,9 @@ class Dispatcher:
             may_repeat = self._session is not None and self._session.may_repeat
             is_discarded = any(again) and may_repeat
             self._console.settle(result.get("stored_as", result["shard"]), is_discarded)
+            for call, record, miss, repeats in zip(batch, records, misses, again, strict=False):
+                if self._earlier and not (repeats or is_discarded or record.outcome in FAILED_STARTS or (miss and self._is_outdated)):
+                    self._earlier.served(call, record, printed or not may_repeat)
             if not self._hold(job, result["shard"], ending, device, misses):
                 continue
             if isinstance(ending, Failure):
@@ -526,15 +550,11 @@ class Dispatcher:
                         repeated.append(call)
                     else:
                         job.missed.delivered(error)
-                        lost = self._earlier.served(call, record, printed or not may_repeat) if self._earlier else None
-                        self._deliver(call, record, result, value, error, miss or lost)
+                        self._deliver(call, record, result, value, error, miss)
                 self._console.finish(result.get("stored_as", result["shard"]))
                 if kept is not None:
                     kept.delivered()
-                earlier = self._earlier.repetitions() if self._earlier and repeated else []
-                with self._lock:
-                    self._submitted += len(earlier)
-                self._put_back([*earlier, *repeated])
+                self._put_back(repeated)
                 self._count_finished(len(records) - len(repeated))
 
     def _read(self, job: OpenJob, result: Mapping[str, Any], calls: int, device: str) -> tuple[bool, _Ending, KeptOutput | None]:
@@ -605,6 +625,9 @@ class Dispatcher:
             return None, malformed(f"reading it raised {type(unexpected).__name__}"), False
 
     def _crashed(self, batch: list[Call], failure: Failure) -> None:
+        if self._earlier:
+            self._is_outdated = True
+            self._earlier.is_due_new_pool |= failure.is_restart
         if failure.is_restart or any(call.receiver.done() for call in batch):
             self._put_back(batch)
             return
@@ -613,7 +636,7 @@ class Dispatcher:
             return
         culprit = batch.pop(failure.item)
         self._put_back(batch)
-        if failure.lacked_memory and not culprit.control.needs_new_worker:
+        if failure.lacked_memory and not culprit.control.needs_new_worker and not self._earlier:
             culprit.control = culprit.control._replace(needs_new_worker=True)
             self._put_back([culprit])
             return

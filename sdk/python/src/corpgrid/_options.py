@@ -16,6 +16,7 @@ MAX_RESULT_MIB = 4000
 INITIALIZER = "the initializer or its arguments"
 _MIB_OF = {"k": 1 / 1024, "m": 1, "": 1, "g": 1024, "t": 1024**2}
 _SYSTEMS = {"linux": "linux", "windows": "win32", "win32": "win32", "macos": "darwin", "darwin": "darwin", "any": "linux darwin win32"}
+_MAX_IDLE_SECONDS = 86_400
 _OWN_FIELDS = ("version", "run", "open", "worker", "bundles", "environment", "shards")
 
 
@@ -147,6 +148,11 @@ class Options:
         return {*self.env, *(self.job or {}).get("env", ()), *(self.job or {}).get("secrets", ())}
 
     @property
+    def is_single(self) -> bool:
+        """Whether each call is due the state that the earlier ones have left. With `uses`, a worker ends whenever it is idle."""
+        return self.max_workers == 1 and self.max_tasks_per_child != 1 and not self.uses
+
+    @property
     def takes_default_system(self) -> bool:
         """Only Linux offers a network, secrets and shared folders."""
         job = self.job or {}
@@ -169,7 +175,8 @@ class Options:
             "bundles": [*bundles, *environment["bundles"]],
             "env": {**variables, **self.env, **environment.get("env", {})},
             "maxParallel": self.max_workers,
-            "copies": None if self.copies else False,
+            "copies": None if self.copies and not self.is_single else False,
+            "worker": {"idleSeconds": _MAX_IDLE_SECONDS} if self.is_single else None,
             "watch": None if self.watch else False,
             "limits": {
                 "memoryMiB": self.memory_mib,

@@ -31,7 +31,7 @@ class Record(NamedTuple):
 
 
 _ADDITIONS: dict[int, str] = {Outcome.FILES: "files", Outcome.REPORT: "report", Outcome.PRINTED: "printed"}
-ONE_WORKER_FIX = "If calls do not depend on what earlier ones have left in their process, you can also raise max_workers above 1."
+ONE_WORKER_FIX = "If calls do not depend on what earlier ones have left in their process, raise max_workers, or set max_tasks_per_child=1."
 FAILED_STARTS = (Outcome.INITIALIZER_RAISED, Outcome.TOP_RAISED)
 
 
@@ -58,7 +58,7 @@ def needs_same_process(record: Record, options: Options) -> bool:
 
     A pool of several workers promises no call a certain process, but a pool of one gives each call the state of the earlier ones.
     """
-    return options.max_workers == 1 and record.has_history
+    return options.is_single and record.has_history
 
 
 def ending_of(record: Record, options: Options, device: str, kept: KeptOutput | None = None) -> tuple[Any, BaseException | None]:

@@ -3,7 +3,6 @@
 import dataclasses
 import json
 import pickle
-import stat
 import sys
 import threading
 import time
@@ -18,13 +17,15 @@ from ._errors import RUN_MAIN_FIX, NotReproducibleError, StartError
 from ._file_set import upload_file_set, upload_times
 from ._files.inputs import Inputs
 from ._files.outputs import Outputs
-from ._files.project import Version, version_of
+from ._files.project import Version, current_version
+from ._files.updates import upload_updates
 from ._options import INITIALIZER, Options
-from ._pickling import Packed, Packer, globals_of, pickle_whole
+from ._outcomes import ONE_WORKER_FIX
+from ._pickling import Packed, Packer, Reference, globals_of, pickle_whole
 from ._program.changes import Changes
 from ._program.secrets import secret_lines
 from ._program.top import current_top
-from ._worker.messages import CLIENT_PATHS_VARIABLE, INITIALIZER_FILE, SETUP_FILE, TIMES_FILE, Outcome, Settings, Setup
+from ._worker.messages import CLIENT_PATHS_VARIABLE, INITIALIZER_FILE, SETUP_FILE, TIMES_FILE, Outcome, Settings, Setup, Update
 
 
 class Session:
@@ -90,6 +91,8 @@ class Session:
             self.packer.roots = tuple(client for client, _ in layout.roots if layout.translates)
             self._package_data = [file for file in own.values() if file.suffix != ".py"]
             self._versions = _versions_of([*files.values(), *self._package_data, *self.inputs.names])
+            self._unplaced = {*self._package_data} - {own[name] for _, names in layout.modules for name in names}
+            self.outputs.versions.clear()
             bundles = upload_bundles(self.connection, files, links)
             versions = {name: version for name, file in files.items() if (version := self._versions[file])}
             if versions:
@@ -109,7 +112,8 @@ class Session:
     def refresh(self, is_thorough: bool, is_idle: bool) -> bool:
         """Updates `settings`, and returns whether the workers' code or files are outdated.
 
-        Files are examined if `is_thorough` or no call is unfinished, and otherwise for 2 % of the time, or by `catch_up`.
+        Files are examined if `is_thorough` or no call is unfinished, and otherwise for 2 % of the time, or by `catch_up`. Those of a
+        single worker are left to `updates`.
         """
         with self._lock:
             if is_thorough or self._is_due(is_idle):
@@ -123,7 +127,10 @@ class Session:
     def _examine(self, is_idle: bool) -> bool:
         start = time.monotonic()
         _, has_edits = self._take_settings()
-        has_changed_files = self._examine_files([*self.inputs.find(), *self._package_data, *self.inputs.names], is_idle)
+        if self._options.is_single:
+            self.has_unexamined_files, has_changed_files = True, False
+        else:
+            has_changed_files = self._examine_files([*self.inputs.find(), *self._package_data, *self.inputs.names], is_idle)
         self._examined_at = time.monotonic()
         self._examining_seconds = self._examined_at - start
         return has_edits or has_changed_files
@@ -132,6 +139,23 @@ class Session:
         """Returns whether a sent file is outdated for the calls that wait. A new file needs no search, because a call reports its miss."""
         with self._lock:
             return self.has_unexamined_files and self._examine_files(self._versions, is_idle=False)
+
+    def updates(self) -> tuple[list[Update], list[Reference]]:
+        """For the next shard of a single worker: the files that have changed, except by its own calls."""
+        with self._lock:
+            delivered, self.outputs.versions = self.outputs.versions, {}
+            self._versions.update(delivered)
+            self.inputs.sent.update(delivered)
+            if not self.has_unexamined_files:
+                return [], []
+            self.has_unexamined_files = False
+            named = {*self.inputs.find(), *self._package_data}
+            earlier, self._versions = self._versions, _versions_of({*named, *self.inputs.folders(), *self._versions})
+            changed = {path for path, version in self._versions.items() if version != earlier.get(path)}
+            if outside := changed & self._unplaced:
+                message = f"The program has changed {min(outside)}, which the only worker cannot get without losing its state."
+                raise NotReproducibleError("NOT_SENT", message, fix=f"Keep that file below the working directory. {ONE_WORKER_FIX}")
+            return upload_updates(self.connection, self.inputs, changed, named)
 
     def _examine_files(self, files: Iterable[Path], is_idle: bool) -> bool:
         self.has_unexamined_files = False
@@ -171,11 +195,4 @@ def _private_mode(file: Path) -> int:
 
 
 def _versions_of(files: Iterable[Path]) -> dict[Path, Version | None]:
-    def current(file: Path) -> Version | None:
-        try:
-            status = file.stat()
-            return (0, 0, 0) if stat.S_ISDIR(status.st_mode) else version_of(status)
-        except OSError:
-            return None
-
-    return {file: current(file) for file in files}
+    return {file: current_version(file) for file in files}

@@ -39,7 +39,9 @@ class Inputs:
         """The entries that a call has listed, and that cannot be sent."""
         self.names: list[Path] = []
         """The folders and stand-ins of the last `place`."""
-        origin = _origin_of(cwd, cwd, [cwd], [])
+        self.sent: set[Path] = set()
+        """That of `origin`. It follows the files of a single worker."""
+        origin = _origin_of(cwd, cwd, [cwd])
         self.origin = origin._replace(places=[(f"{MIRROR}/{cwd.name}/", cwd), *origin.places])
         """That of the last `place`."""
 
@@ -173,11 +175,15 @@ class Inputs:
         layout = layout._replace(links=sorted(linked), stand_ins=details, mounts=mounts[:32])
         sent = {*files, *own_files.values(), *made, *self._linked()}
         sent |= {each for folder in {path.parent for path in sent} for each in (folder, *folder.parents)}
-        origin = _origin_of(cwd, base, [*code, base.parent], sent)
+        origin, self.sent = _origin_of(cwd, base, [*code, base.parent]), sent
         self.origin = origin._replace(
-            places=[(f"{_SCRIPT_FOLDER}/", script), *origin.places], translates=translates, stand_ins=stand_ins.keys()
+            places=[(f"{_SCRIPT_FOLDER}/", script), *origin.places], sent=sent, translates=translates, stand_ins=stand_ins.keys()
         )
         return layout, {place_of(file): file for file in files}, {path: target for path, target in links.items() if path not in own_files}
+
+    def folders(self) -> list[Path]:
+        """Those at and below `files` and `outputs`, as they are now."""
+        return self._folders_for_outputs(list(self._named(False)))
 
     def _folders_for_outputs(self, named: list[Path]) -> list[Path]:
         """Calls expect the folders that the program has made, even if they are empty."""
@@ -194,10 +200,10 @@ class Inputs:
         return folders + sent
 
 
-def _origin_of(cwd: Path, mirrored: Path, tops: list[Path], sent: Iterable[Path]) -> Origin:
+def _origin_of(cwd: Path, mirrored: Path, tops: list[Path]) -> Origin:
     """`tops` are the folders for which the worker's own folder stands. In a sandbox, any number of `..` leads from there to the root."""
     places = [(f"{MIRROR}/", mirrored), *(("", top) for top in tops), *(("/", above) for above in mirrored.parents[:2])]
-    return Origin(cwd, places, set(sent))
+    return Origin(cwd, places)
 
 
 def _umask() -> int:

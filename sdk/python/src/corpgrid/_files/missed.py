@@ -8,7 +8,6 @@ import os
 import re
 import subprocess
 import sys
-import time
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import Any, NamedTuple
@@ -72,7 +71,6 @@ class MissedFiles:
         self._records: tuple[int, Any] | None = None
         self.needs_new_workers = False
         self._has_failed = False
-        self._started_at = time.time()
 
     def next_results(self) -> None:
         """The records that were read so far may lack the shards of these."""
@@ -189,8 +187,7 @@ class MissedFiles:
         cwd, origin, strays = self._options.cwd, self._origin, report.strays
         # Until the workers have files, an absolute path of the project stays as it is, and leads elsewhere.
         moved = [name for name in strays if os.path.isabs(name) and Path(name).is_relative_to(cwd) and not origin.translates]
-        # After a change of a file, calls are due the result of a new pool, so only older files count.
-        stays = needs_same_process(record, self._options) and all(_is_older(each.path, self._started_at) for each in misses)
+        stays = needs_same_process(record, self._options)
         if self._add is not None and (misses or moved) and not stays:
             added = self._add([*misses, *[Miss(cwd, "absolute", False)] * bool(moved)])
             if (moved and added) or any(each.path in added and not (each.path in origin.sent and origin.translates) for each in misses):

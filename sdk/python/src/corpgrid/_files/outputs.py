@@ -26,6 +26,7 @@ from .._worker.patterns import literal_start, matches
 from .._worker.rename import replace
 from .._worker.system import descriptors_of
 from .names import StoredNames
+from .project import Version, current_version
 from .returned import ReturnedFiles, link_digest
 
 _BAD_NAME = re.compile(r"\.{0,2}|.*[\x00-\x1f\x7f-\x9f\\\u200c-\u200f\u202a-\u202e\u2066-\u206f\ufeff\ud800-\udfff].*", re.S)
@@ -49,6 +50,9 @@ class Outputs:
         self._lock = threading.Lock()
         self.written: dict[Path, float] = {}
         """When each file of a call was delivered."""
+        self.versions: dict[Path, Version] = {}
+        """Of the files and folders that a single worker has delivered, until the session takes them."""
+        self._is_single = options.is_single
         self.returned = ReturnedFiles(options.cwd)
         self._stored = StoredNames().path_of
 
@@ -121,6 +125,9 @@ class Outputs:
                         self._write(name, data, *details.get(name, (0, 0)))
                 for folder in new:
                     (self._cwd / folder).chmod(_folder_mode(details[f"{folder.as_posix()}/"][0]))
+                for path in [*folders, *(Path(self._stored(name)) for name in files.keys() - links)] if self._is_single else ():
+                    if version := current_version(self._cwd / path):
+                        self.versions[self._cwd / path] = version
             except OSError as error:
                 raise _error(f"A file of a call cannot be written: {error}", None, files) from None
         if renamed := [f"{name} as {self._stored(name)}" for name in files if name[-1] != "/" and self._stored(name) != name]:

@@ -5,7 +5,9 @@ import glob
 import itertools
 import os
 import re
+import stat
 from collections.abc import Iterable, Mapping
+from pathlib import Path
 
 from .._program.secrets import is_secret_file
 
@@ -53,6 +55,15 @@ class Listing:
 
 def version_of(status: os.stat_result) -> Version:
     return status.st_size, status.st_mtime_ns, status.st_ctime_ns
+
+
+def current_version(path: Path) -> Version | None:
+    """Zeros for a folder, and None if nothing is there."""
+    try:
+        status = path.stat()
+        return (0, 0, 0) if stat.S_ISDIR(status.st_mode) else version_of(status)
+    except OSError:
+        return None
 
 
 def smallest(files: Mapping[str, Version], limit: int) -> Versions:

@@ -14,7 +14,7 @@ from pathlib import Path
 from . import background, script, script_state
 from .calls import Runner, Shard
 from .files import WorkFolder
-from .messages import CALLS_VARIABLE, INITIALIZER_FILE, RESTART_ITEM, SETUP_FILE, TIMES_FILE, Setup
+from .messages import CALLS_VARIABLE, INITIALIZER_FILE, RESTART_ITEM, SETUP_FILE, TIMES_FILE, Outcome, Setup
 from .output import Output
 from .processes import WORKER_VARIABLE
 from .restart import Processes
@@ -62,7 +62,9 @@ def main(result_limit: str, results: str) -> None:
     os.environ[WORKER_VARIABLE] = str(os.getpid())
     faulthandler.enable()
     runner = Runner(int(result_limit), results == "pickle", folder, output, setup, initializer, int(os.environ.get(CALLS_VARIABLE, 0)))
+    served = 0
     if unfinished is not None:
+        served = unfinished.turn.earlier_shards + 1 if unfinished.turn else 0
         folder.discard_writes()
         serve(unfinished)
         del unfinished
@@ -77,7 +79,15 @@ def main(result_limit: str, results: str) -> None:
         files = json.loads(requests.read(header_size)).get("files", {})
         output.start_shard()
         # An agent without leases runs an empty input in place of one.
-        serve(Shard(files, *(pickle.loads(requests.read(body_size)) if body_size else ([], False))))
+        shard = Shard(files, *(pickle.loads(requests.read(body_size)) if body_size else ([], False)))
+        if shard.turn and shard.turn.earlier_shards != served:
+            shard.calls.clear()
+            shard.add(Outcome.REPLACED, 0, b"")
+        elif shard.turn:
+            served += 1
+            folder.update(shard.turn.updates, files)
+        serve(shard)
+        del shard
 
 
 if __name__ == "__main__":

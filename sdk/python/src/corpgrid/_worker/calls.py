@@ -17,7 +17,21 @@ from . import background, kept, script, script_state
 from .encode import OversizeError, encode, named_classes
 from .files import WorkFolder
 from .hints import add_hint
-from .messages import BATCH_BYTES, HAS_HISTORY, HAS_PRINTED, RECORD, STUB_MARK, Control, Inputs, Outcome, Pickled, Settings, Setup, State
+from .messages import (
+    BATCH_BYTES,
+    HAS_HISTORY,
+    HAS_PRINTED,
+    RECORD,
+    STUB_MARK,
+    Control,
+    Inputs,
+    Outcome,
+    Pickled,
+    Settings,
+    Setup,
+    State,
+    Turn,
+)
 from .output import Output
 from .paths import check_result, has_worker_path, result_to_worker, to_client, to_worker
 from .restart import become_child
@@ -45,6 +59,7 @@ class Shard:
     files: Mapping[str, str]
     calls: list[Call]
     is_whole: bool
+    turn: Turn | None = None
     finished: int = 0
     has_printed: bool = False
     has_report: bool = False
@@ -162,7 +177,7 @@ class Runner:
                 printed = []
                 raise OversizeError
             if scans or self._folder.patterns:
-                outputs = self._folder.take_outputs(max(0, room), scans, payload)
+                outputs = self._folder.take_outputs(max(0, room), scans, payload, keeps=shard.turn is not None)
                 self._scan_seconds = time.perf_counter() - start
         except OversizeError:
             outcome, payload = Outcome.TOO_LARGE, b""

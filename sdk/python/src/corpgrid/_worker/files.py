@@ -19,13 +19,13 @@ import tempfile
 import time
 import types
 import weakref
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from typing import Any
 
 from .._errors import OutputError
 from . import background, paths
 from .encode import OversizeError
-from .messages import CONTINUED, Layout, Search
+from .messages import CONTINUED, Layout, Search, Update
 from .patterns import found_by, has_wildcard, is_cache, is_home_cache, literal_start, matches
 from .scan import FOLDER, Version, exists_unrecorded, mode_of, mount_points, scan, unrecorded
 from .system import STAND_IN_MODE, descriptors_of, make_stand_in, remove_unless_open
@@ -138,6 +138,7 @@ class WorkFolder:
         """The open files that may be outputs."""
         self._strays: list[str] = []
         self._discarded: dict[str, bytes] = {}
+        self._is_updating = False
         self._known = self._scan_all()
         self.discard_writes()
         self._own = (
@@ -213,7 +214,46 @@ class WorkFolder:
         self._sent.update(now := self._scan_all())
         self._known.update({path: version for path, version in now.items() if not path.startswith(os.path.join(self._cwd, ""))})
 
+    def update(self, updates: Sequence[Update], files: Mapping[str, str]) -> None:
+        """Makes the changes of the client's program. They are neither outputs nor searches of a call."""
+        self._is_updating = True
+        for name, mode, size, modified, content in updates:
+            if (path := os.path.normpath(os.path.join(self._cwd, name))) in self._continued:
+                continue
+            is_file = content is not None and os.path.isfile(path) and os.access(path, os.R_OK | os.W_OK) and not os.path.islink(path)
+            if os.path.isdir(path) and not os.path.islink(path):
+                if not stat.S_ISDIR(mode):
+                    shutil.rmtree(path)
+            elif os.path.lexists(path) and not is_file:  # A call may hold a file open, so that is written in place.
+                os.remove(path)
+            for known in (self._known, self._stand_ins, self._modes):
+                known.pop(path, None)
+            self._digests.pop(name, None)
+            self._sent -= {path, path + os.sep}
+            if not mode:
+                self._known[os.path.join(os.path.dirname(path), "")] = FOLDER
+                continue
+            os.makedirs(path if stat.S_ISDIR(mode) else os.path.dirname(path), exist_ok=True)
+            if content is not None:
+                shutil.copyfile(files[content], path)
+                os.chmod(path, stat.S_IMODE(mode))
+                os.utime(path, ns=(modified, modified))
+                self._digests[name] = digest_of(path)
+            elif not stat.S_ISDIR(mode):
+                make_stand_in(path, size, modified)
+                self._stand_ins.update(scan(path))
+            self._known.update(scan(path))
+            self._keep({path + os.sep if stat.S_ISDIR(mode) else path})
+        self._is_updating = False
+
+    def _keep(self, files: set[str]) -> None:
+        """From now on, they count as sent."""
+        self._sent |= files
+        self._modes.update({folder: mode_of(folder) for folder in self._folders_of(files) - self._modes.keys()})
+
     def _note_open(self, event: str, args: tuple[Any, ...]) -> None:
+        if self._is_updating:
+            return
         if event in _NEW_PATHS or event in _CHANGES:
             with contextlib.suppress(OSError, TypeError):
                 if event in _CHANGES and is_own_caller("os", "pathlib", "corpgrid") and not os.path.lexists(args[0]):
@@ -289,11 +329,12 @@ class WorkFolder:
                 self._searches[glob.escape(self._name_of(os.path.dirname(os.path.normpath(given))))] = None
 
     def take_outputs(
-        self, limit: int, is_whole: bool, result: bytes | bytearray
+        self, limit: int, is_whole: bool, result: bytes | bytearray, keeps: bool
     ) -> tuple[dict[str, bytes], dict[str, bytes], list[str], dict[str, tuple[int, int]]]:
         """The payload of `Outcome.FILES`. Without `is_whole`, it looks only for `outputs`. A cache counts if the `result` names it.
 
-        Removes the new ones, so that what a call finds does not depend on the calls that its worker ran before.
+        Removes the new ones, so that what a call finds does not depend on the calls that its worker ran before. A single worker `keeps`
+        them instead, except links.
         """
         self._flush()
         if self.patterns is not None:
@@ -330,6 +371,8 @@ class WorkFolder:
         is_small = sum(changed[path][1] - self._continued.get(path, 0) for path in found) <= limit
         contents = {self._name_of(path): self._content_of(path) for path in sorted(found) if is_small}
         kept = next(filter(None, map(paths.worker_path_in, contents.values())), None)
+        if keeps and is_small and not kept:
+            self._keep({path for path in found if not stat.S_ISLNK(changed[path][2])})
         # What is still written to a removed file would be lost.
         for path in (removed := remove_unless_open(found - self._sent - background.held_open(found))):
             del self._known[path]

@@ -1,7 +1,7 @@
 """What the client and the worker put into the input and the output of a shard.
 
-The input is a pickled list of calls, and whether the worker must run them all. A call has three `Pickled` values (the function,
-`(args, kwargs)` and the `Settings`), its `Control`, and its `Inputs` or None.
+The input is a pickled list of calls, whether the worker must run them all, and a `Turn` or None. A call has three `Pickled` values (the
+function, `(args, kwargs)` and the `Settings`), its `Control`, and its `Inputs` or None.
 The output is one byte with `HAS_PRINTED` and `HAS_HISTORY`, and a record for each call that ran: `RECORD`, then the payload. A worker
 may stop after any call; the client sends the remaining ones again. An output with kept results is wrapped in a file set (kept.py).
 """
@@ -91,6 +91,26 @@ class Control(NamedTuple):
     keeps: bool = False
     """A large result stays on the grid."""
     needs_new_worker: bool = False
+
+
+class Update(NamedTuple):
+    """A path that the client's program has changed, relative to the working directory."""
+
+    name: str
+    mode: int = 0
+    """Zero if it was removed."""
+    size: int = 0
+    modified: int = 0
+    content: str | None = None
+    """The name of one of the shard's files. Without it, a file becomes a stand-in."""
+
+
+class Turn(NamedTuple):
+    """For a single worker, which keeps its state and its outputs."""
+
+    earlier_shards: int
+    """Of the job. A worker that has not run exactly these runs no call."""
+    updates: Sequence[Update] = ()
 
 
 class Change(NamedTuple):
@@ -248,3 +268,5 @@ class Outcome(enum.IntEnum):
     files that imports or the top of the script have written, each with its hash if they first checked for it."""
     PRINTED = 14
     """The payload encodes what the preceding call has printed beyond the size of the log, as pairs of a descriptor and bytes."""
+    REPLACED = 15
+    """The only record of a worker whose `Turn` it is not."""

@@ -1,0 +1,36 @@
+"""Keeps the files of a single worker equal to the client's, so that a changed file does not cost that worker its state."""
+
+import os
+from collections.abc import Collection
+from pathlib import Path
+
+from .._connection import Connection
+from .._file_set import upload_file_set
+from .._pickling import Reference
+from .._program.secrets import has_secret_content
+from .._worker.messages import Update
+from .inputs import MAX_STAND_IN_BYTES, Inputs
+
+
+def upload_updates(
+    connection: Connection, inputs: Inputs, changed: Collection[Path], named: Collection[Path]
+) -> tuple[list[Update], list[Reference]]:
+    """A file that is not `named` is a stand-in, or an output that the program has edited, and may hold a secret by now."""
+    updates: list[Update] = []
+    contents: dict[str, Path] = {}
+    for path in sorted(changed):
+        name = Path(os.path.relpath(path, inputs.origin.project)).as_posix()
+        if not path.exists():
+            updates.append(Update(name))
+            continue
+        status = path.stat()
+        is_sent = path.is_file() and (path in named or not (path in inputs.origin.stand_ins or has_secret_content(path)))
+        content = f"update-{len(contents)}" if is_sent else None
+        updates.append(Update(name, status.st_mode, min(status.st_size, MAX_STAND_IN_BYTES), status.st_mtime_ns, content))
+        if content:
+            contents[content] = path
+        if content or path.is_dir():
+            inputs.sent.update(path.parents, [path])
+        else:
+            inputs.sent.discard(path)
+    return updates, [upload_file_set(connection, contents)] if contents else []

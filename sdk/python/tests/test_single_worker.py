@@ -1,0 +1,150 @@
+"""With max_workers=1, each call has the state of the earlier ones, or raises."""
+
+import importlib
+import os
+import shutil
+import subprocess
+import sys
+from collections.abc import Callable, Iterator
+from concurrent.futures import Future
+from pathlib import Path
+from typing import Any
+
+import cloudpickle
+import pytest
+from local_grid import LocalGrid
+
+import corpgrid
+
+pytestmark = [pytest.mark.timeout(120), pytest.mark.filterwarnings("error::UserWarning")]
+
+
+@pytest.fixture(autouse=True)
+def grid(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[LocalGrid]:
+    monkeypatch.chdir(tmp_path)
+    for patch in (grid := LocalGrid()).patches():
+        monkeypatch.setattr(*patch)
+    cloudpickle.register_pickle_by_value(sys.modules[__name__])
+    yield grid
+    cloudpickle.unregister_pickle_by_value(sys.modules[__name__])
+
+
+def count(function: Callable[..., object] = int, *args: object) -> tuple[int, object]:
+    vars(sys)["count"] = vars(sys).get("count", 0) + 1
+    return vars(sys)["count"], function(*args)
+
+
+def contents(folder: str) -> dict[str, str | None]:
+    return {path.as_posix(): path.read_text() if path.is_file() else None for path in Path(folder).rglob("*")}
+
+
+@pytest.mark.parametrize("files", [None, ["out"]])
+def test_its_own_outputs_do_not_replace_the_worker_and_are_not_uploaded(grid: LocalGrid, files: list[str] | None) -> None:
+    def write(number: int) -> list[str]:
+        Path(f"out/{number}").write_text("x" * 2**20)
+        subprocess.run(f"mkdir -p out/deep; cat out/0 >> out/deep/{number % 2}", shell=True, check=True)
+        return sorted(os.listdir("out"))
+
+    Path("out").mkdir()
+    with corpgrid.Executor(1, files=files) as executor:
+        results = [executor.submit(count, write, number).result() for number in range(4)]
+    assert results == [(number + 1, [*"0123"[: number + 1], "deep"]) for number in range(4)]
+    assert (os.path.getsize("out/deep/1"), grid.uploaded < 2**20) == (2**21, True)
+
+
+def test_a_file_that_the_program_changes_reaches_the_same_process() -> None:
+    changes: list[Callable[[], object]] = [
+        lambda: Path("data/a").write_text("changed"),
+        lambda: Path("data/output").write_text("edited"),
+        lambda: Path("data/empty").mkdir(),
+        lambda: Path("data/empty/new").write_text("new"),
+        lambda: Path("data/output").unlink(),
+        lambda: shutil.rmtree("data/empty"),
+        lambda: Path("data/a").unlink() or Path("data/a").mkdir(),
+        lambda: None,
+    ]
+    Path("data").mkdir()
+    Path("data/a").write_text("first")
+    with corpgrid.Executor(1, files="data") as executor:
+        executor.submit(count, Path("data/output").write_text, "written").result()
+        for number, change in enumerate(changes, 2):
+            change()
+            expected = contents(".")
+            assert executor.submit(count, contents, ".").result() == (number, expected)
+            assert contents(".") == expected
+
+
+def test_an_edited_output_is_sent_unless_it_has_become_secret() -> None:
+    with corpgrid.Executor(1) as executor:
+        executor.submit(count, Path("db.yaml").write_text, "port: 1").result()
+        Path("db.yaml").write_text("port: 2")
+        assert executor.submit(count, Path("db.yaml").read_text).result() == (2, "port: 2")
+        Path("db.yaml").write_text("password: correct-horse")
+        assert "found no db.yaml" in str(executor.submit(Path("db.yaml").read_text).exception())
+
+
+def test_a_lost_worker_gets_its_state_back_before_a_call_runs(grid: LocalGrid) -> None:
+    with corpgrid.Executor(1) as executor:
+        for number in range(1, 7):
+            assert executor.submit(count).result() == (number, 0)
+            grid.replace_workers()
+
+
+@pytest.mark.parametrize(
+    ("earlier", "reason"),
+    [((print, "once"), "cannot be repeated"), ((Path("a").touch,), "cannot be repeated"), ((os.getpid,), "other results")],
+)
+def test_all_unfinished_calls_raise_if_the_state_cannot_be_restored(grid: LocalGrid, earlier: Any, reason: str) -> None:
+    with corpgrid.Executor(1) as executor:
+        executor.submit(count, *earlier).result()
+        grid.replace_workers()
+        blocked = executor.submit(count, int, gate := Future[int]())
+        try:
+            assert reason in str(executor.submit(count).exception())
+        finally:
+            gate.set_result(0)
+        assert type(blocked.exception()) is corpgrid.NotReproducibleError
+        assert executor.submit(count).result() == (1, 0)
+
+
+def test_calls_are_not_repeated_with_a_file_that_has_changed_since(grid: LocalGrid) -> None:
+    Path("a").write_text("old")
+    with corpgrid.Executor(1, files="a") as executor:
+        executor.submit(lambda: vars(sys).update(kept=Path("a").read_text())).result()
+        Path("a").write_text("newer")
+        assert executor.submit(lambda: vars(sys)["kept"]).result() == "old"
+        grid.replace_workers()
+        assert "cannot be repeated" in str(executor.submit(lambda: vars(sys)["kept"]).exception())
+
+
+def test_a_call_that_went_on_without_a_file_does_not_cost_the_state() -> None:
+    Path(".hidden").touch()
+    with corpgrid.Executor(1) as executor:
+        executor.submit(count).result()
+        assert "found no .hidden" in str(executor.submit(count, lambda: os.access(".hidden", os.R_OK)).exception())
+        assert executor.submit(count).result() == (2, 0)
+
+
+def test_calls_without_state_need_no_repetition(grid: LocalGrid) -> None:
+    with corpgrid.Executor(1, max_tasks_per_child=1) as executor:
+        for _ in range(2):
+            assert executor.submit(count, print).result() == (1, None)
+            grid.replace_workers()
+
+
+def test_a_reloaded_module_gives_the_result_of_a_new_pool(grid: LocalGrid, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    file = grid.own_files["reloaded.py"] = tmp_path / "reloaded.py"
+    file.write_text("def read(): return 1")
+    monkeypatch.syspath_prepend(tmp_path)
+    module = importlib.import_module("reloaded")
+    with corpgrid.Executor(1) as executor:
+        assert executor.submit(count, module.read).result() == (1, 1)
+        file.write_text("def read(): return 22")
+        assert executor.submit(count, importlib.reload(module).read).result() == (1, 22)
+    del sys.modules["reloaded"]
+
+
+def test_the_worker_is_kept_while_idle_and_gets_no_spare_copy() -> None:
+    with corpgrid.Executor(1) as executor:
+        spec = executor._dispatcher.session().spec
+    assert (spec["worker"], spec["copies"]) == ({"idleSeconds": 86_400}, False)
