@@ -97,7 +97,7 @@ def test_pure_packages_travel_as_files_and_native_ones_are_built_with_their_depe
     client.install("helper")
     plan = client.plan("import pure, native")
     assert plan["request"] == {"conda": [PYTHON], "pip": ["helper==1.0", "native==2.5"]}
-    assert (plan["copied"], plan["problems"], plan["own_files"]) == ({"pure", "corpgrid"}, {}, [])
+    assert (plan["copied"], plan["absent"], plan["own_files"]) == ({"pure", "corpgrid"}, {}, [])
     assert client.plan()["request"] == plan["request"], "the programs of a small installation share one build"
 
 
@@ -123,7 +123,9 @@ def test_a_large_installation_sends_what_the_program_uses(client: Client) -> Non
     client.install("small")
     plan = client.plan("def f():\n    import lazy\nname = 'mentioned'\n__import__('by_' + 'library'.lower())")
     assert plan["request"]["pip"] == ["by-library==1.0", "lazy==1.0", "mentioned==1.0"]
-    assert (plan["copied"], plan["problems"]) == ({"small", "corpgrid"}, {})
+    assert (plan["copied"], plan["can_send"]) == ({"small", "corpgrid"}, {"unused": True, "big_pure": True})
+    later = client.plan(more=((), (), False, (), False, ["big_pure", "unused"]))
+    assert ("big_pure" in later["copied"], "unused==1.0" in later["request"]["pip"]) == (True, True)
     assert 'pip=["unused==1.0"]' in plan["absent"]["unused"]
 
 
@@ -144,7 +146,7 @@ def test_a_private_package_is_never_looked_up_even_as_a_dependency(client: Clien
     assert plan["request"]["pip"] == ["public==1.0"]
     assert plan["request"]["pipOverrides"] == ['forked; sys_platform == "never"', 'numpy; sys_platform == "never"']
     assert plan["copied"] == {"forked", "corpgrid"}
-    assert [name.split()[0] for name in plan["problems"]] == ["numpy"]
+    assert plan["can_send"] == {"numpy": False}
     assert "hunter2" not in json.dumps(plan, default=list)
     assert not any("direct_url" in path for path in plan["package_files"])
 
@@ -167,8 +169,8 @@ def test_a_native_package_of_unknown_origin_is_named(
     client.install("numpy", tag=MANYLINUX)
     plan = client.plan("import inhouse, numpy")
     assert plan["request"]["pip"] == ["numpy==1.0"]
-    assert reason in plan["problems"]["inhouse 1.0"]
-    assert "hunter2" not in plan["problems"]["inhouse 1.0"]
+    assert reason in plan["absent"]["inhouse"]
+    assert "hunter2" not in plan["absent"]["inhouse"]
 
 
 def test_settings_that_name_only_pypi_raise_no_doubt(client: Client) -> None:
@@ -193,7 +195,8 @@ sys.platform, real = "win32", markers.default_environment()
 markers.default_environment = lambda: {**real, "sys_platform": "win32"}"""
     plan = client.plan("import tool\ndef f():\n    import pywinpty", before=windows)
     assert plan["request"]["pip"] == ["jeepney>=1", "numpy==1.0"]
-    assert plan["problems"] == {"pywinpty 1.0": "it does not exist for Linux"}
+    assert "it does not exist for Linux" in plan["absent"]["pywinpty"]
+    assert "pywinpty" not in plan["can_send"]
 
 
 def test_a_request_for_several_systems_keeps_the_markers_of_dependencies(client: Client) -> None:
@@ -222,7 +225,7 @@ def test_conda_packages_come_from_conda(client: Client) -> None:
         )
     plan = client.plan("import torch, pysam, own", before=f"sys.prefix = {str(client.root / 'env')!r}")
     assert plan["request"] == {"conda": [PYTHON, "bioconda::pysam==1.0", "pytorch==1.0"]}
-    assert plan["problems"] == {"own 1.0": "it has compiled code, and it is from a private conda channel"}
+    assert "it has compiled code, and it is from a private conda channel" in plan["absent"]["own"]
 
 
 def test_given_packages_replace_installed_ones(client: Client) -> None:
@@ -246,7 +249,7 @@ def test_own_modules_and_package_data_travel_without_environments_or_secrets(cli
     subprocess.run(["git", "init", "-q"], cwd=client.project, check=True)
     plan = client.plan("import app, api_keys, check_passwords\ndef f():\n    import lazy\n    __import__('named')")
     assert plan["own_files"] == sorted(modules)
-    assert list(plan["problems"]) == ["api_keys"]
+    assert plan["can_send"] == {"api_keys": False}
 
 
 def test_a_session_without_a_script_also_sends_modules_that_it_may_import_later(client: Client) -> None:
@@ -267,7 +270,7 @@ def test_an_editable_package_travels_with_its_metadata_and_dependencies(client: 
     plan = client.plan("def f():\n    import lab")
     assert plan["own_files"] == ["lab/__init__.py", "lab/big.npy", "lab/model.py"]
     assert "lab-1.0.dist-info/METADATA" in plan["package_files"]
-    assert (plan["request"]["pip"], list(plan["problems"])) == (["native==1.0"], ["lab.fast"])
+    assert (plan["request"]["pip"], plan["can_send"]) == (["native==1.0"], {"lab.fast": False})
 
 
 def test_a_package_of_the_system_has_no_record(client: Client) -> None:
@@ -293,7 +296,7 @@ def test_constraints_and_hashes_reach_the_builder(client: Client) -> None:
     assert (plan["request"]["pip"], "pure" in plan["copied"]) == (["new", "pure>1"], False)
     assert "other<2" in plan["request"]["pipConstraints"]
     plan = client.plan("import native", pip=("pure==1.0 --hash=sha256:00",))
-    assert (plan["request"]["pip"], list(plan["problems"])) == (["pure==1.0 --hash=sha256:00"], ["native 1.0"])
+    assert (plan["request"]["pip"], plan["can_send"]) == (["pure==1.0 --hash=sha256:00"], {"native": False})
 
 
 def test_one_more_import_uses_the_environment_that_the_grid_has(client: Client) -> None:
@@ -339,7 +342,7 @@ import packaging.markers as markers
 real = markers.default_environment()
 markers.default_environment = lambda: {**real, "sys_platform": "darwin"}"""
     plan = client.plan("import tool", before=macos)
-    assert (plan["request"], list(plan["problems"])) == ({"conda": [PYTHON]}, ["tool-linux"])
+    assert plan["request"] == {"conda": [PYTHON]}
 
 
 def test_private_packages_that_the_program_does_not_name_stay_behind(client: Client) -> None:

@@ -1,5 +1,6 @@
 """On both sides of each count and size, a file is handled alike or a message says otherwise. See also slow/test_file_sizes.py."""
 
+import contextlib
 import os
 from pathlib import Path
 
@@ -8,9 +9,9 @@ from test_files import deliver
 
 from corpgrid._environment import own_code
 from corpgrid._files.inputs import Inputs
-from corpgrid._files.project import smallest
+from corpgrid._files.project import Listing, smallest
 from corpgrid._files.record import Miss
-from corpgrid._workflow import _CHANGED_BYTES, _MENTIONED_BYTES, _SHARED_BYTES
+from corpgrid._workflow import _CHANGED_BYTES, _MENTIONED_BYTES, _SHARED_BYTES, _linked_entries
 
 pytestmark = pytest.mark.parametrize("excess", [0, 1])
 
@@ -64,3 +65,12 @@ def test_the_files_of_an_own_package(
 @pytest.mark.parametrize("limit", [_CHANGED_BYTES, _SHARED_BYTES, _MENTIONED_BYTES])
 def test_the_undeclared_files_of_a_workflow(excess: int, limit: int) -> None:
     assert list(smallest({"large": (limit - 1024 + excess, 0, 0), "empty": (0, 0, 0)}, limit)) == ["empty", "large"][: 2 - excess]
+
+
+def test_the_entries_of_a_workflows_linked_folders(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, excess: int) -> None:
+    monkeypatch.setattr("corpgrid._workflow._MAX_LINKED", 3)
+    for name in ("flow", "elsewhere", *(f"elsewhere/{n}" for n in range(2 + excess))):
+        (tmp_path / name).mkdir()
+    (tmp_path / "flow/link").symlink_to(tmp_path / "elsewhere")
+    with pytest.raises(ValueError, match="link, the linked folders have over 3 entries") if excess else contextlib.nullcontext():
+        assert len(_linked_entries(Listing([str(tmp_path / "flow")]))) == 3

@@ -16,7 +16,7 @@ import corpgrid
 from corpgrid._preparation import Session
 from corpgrid._program.fingerprint import Fingerprint
 
-pytestmark = [pytest.mark.timeout(120), pytest.mark.filterwarnings("error::corpgrid.NotReproducibleWarning")]
+pytestmark = [pytest.mark.timeout(120), pytest.mark.filterwarnings("error::UserWarning")]
 SOURCE = """
 import numpy
 ARRAY, SMALL = numpy.zeros(2**18), {"rate": 0, "array": numpy.zeros(1)}

@@ -395,17 +395,22 @@ def test_a_global_that_was_not_sent_is_not_taken_for_missing(tmp_path: Path) -> 
 
 def test_a_changed_global_that_no_later_call_uses_keeps_the_state_of_the_worker(tmp_path: Path) -> None:
     script = """
-        count = 0
-        for n in range(150):
-            exec(f"RATE{n} = 1\\ndef early{n}(seen=[]): return RATE{n}")
-            exec(f"def late{n}(seen=[]):\\n global count; count += 1; return count")
+        from corpgrid._script_globals import _first_sent
+        RATE, count = 1, 0
+        def early(seen=[]): return RATE
+        def first():
+            global count
+            count += 1
+        def late(seen=[]): return count
         with grid() as pool:
-            for n in range(150):
-                pool.submit(lambda f: f(), globals()[f"early{n}"]).result()
-                globals()[f"RATE{n}"] = 2
-            print([pool.submit(globals()[f"late{n}"]).result() for n in range(150)])
+            for function in (early, first):
+                pool.submit(function).result()
+            # As if an object of `early` had been freed, and the list of `late` had got its id.
+            _first_sent["__main__", "early"][0].add(id(late.__defaults__[0]))
+            RATE = 2
+            print(pool.submit(late).result())
     """
-    assert run(tmp_path, script) == [str([*range(1, 151)])]
+    assert run(tmp_path, script) == ["1"]
 
 
 def test_sizes_do_not_hide_shared_objects(tmp_path: Path) -> None:

@@ -58,15 +58,17 @@ for call, options in (optional, {}), (in_child, {"durable": False}), (int, {"ini
   '../library/tables/large.bin': '0'.repeat(2 ** 25 + 1),
   '../library/optional_call.py': 'def guarded():\n  try: import native\n  except ImportError: return "fallback"',
   'fallback.py': `
-import multiprocessing, sys, corpgrid
+import multiprocessing, subprocess, sys, corpgrid
 sys.path.append("../library")
 import optional, optional_call, tables
 def in_child():
     with multiprocessing.get_context("fork").Pool(1) as pool:
         return pool.apply(optional_call.guarded)
+def started():
+    return subprocess.call([sys.executable, "-c", "try: import native\\nexcept ImportError: pass"])
 def failing():
     return optional_call.guarded() + 1
-for call in optional_call.guarded, in_child, failing, tables.count, optional.speed:
+for call in optional_call.guarded, in_child, started, failing, tables.count, optional.speed:
     with corpgrid.Executor(1) as grid:
         print(type(grid.submit(call).exception()).__name__, grid.submit(int).exception() is None)`,
   'more.py': `
@@ -120,7 +122,7 @@ it('a package that the program does not import is left out of the build, until a
 
 it('a call raises if it goes on without a private package, or without the data of a package', async () => {
   const { stdout } = await run('fallback.py');
-  expect(stdout.trim().split('\n')).toEqual([...Array(4).fill('NotReproducibleError True'), 'NotReproducibleError False']);
+  expect(stdout.trim().split('\n')).toEqual(Array(6).fill('NotReproducibleError True'));
 });
 
 it('`pip` replaces the version of an installed package', async () => {

@@ -16,5 +16,5 @@ it('Snakemake’s tests for executors pass, and workflows give the files of a lo
   await grid.client.put(`/api/builders/${device}`, {});
   const env = { CORPGRID_URL: grid.url, CORPGRID_KEY: grid.adminKey, PYTHONPATH: path.join(PYTHON_CLIENT, 'src') };
   const { output, ...counts } = await pytestInTest(['tests/slow/test_snakemake.py'], env, 'snakemake');
-  expect(counts, output).toEqual({ passed: 11, failed: 0, skipped: 0 });
+  expect(counts, output).toEqual({ passed: 12, failed: 0, skipped: 0 });
 }, 1_800_000);

@@ -131,11 +131,12 @@ export const TESTED: readonly Tested[] = [
   [`${PYTHON}/_files/inputs.py`, '_PROJECT_BYTES', 'a miss sends only its part of the project', `${FILES} › test_a_missed_file_is_sent`],
   [`${PYTHON}/_files/inputs.py`, '_MAX_OUTPUT_BYTES', 'an update of an output is refused', `${FILES} › test_an_existing_output`],
   [`${PYTHON}/_worker/output.py`, 'LIVE_BYTES', 'printed text travels with the result', 'sdk/python/tests/test_worker_files.py › test_text_and_log_records_beyond'],
-  [`${PYTHON}/_environment/own_code.py`, 'MAX_UNIMPORTED_FILES', 'files stay, with a warning', `${FILES} › test_the_files_of_an_own_package`],
-  [`${PYTHON}/_environment/own_code.py`, 'MAX_DATA_BYTES', 'files stay, with a warning', `${FILES} › test_the_files_of_an_own_package`],
-  [`${PYTHON}/_workflow.py`, '_SHARED_BYTES', 'files stay, with a warning', `${FILES} › test_the_undeclared_files_of_a_workflow`],
-  [`${PYTHON}/_workflow.py`, '_CHANGED_BYTES', 'files stay, with a warning', `${FILES} › test_the_undeclared_files_of_a_workflow`],
-  [`${PYTHON}/_workflow.py`, '_MENTIONED_BYTES', 'files stay, with a warning', `${FILES} › test_the_undeclared_files_of_a_workflow`],
+  [`${PYTHON}/_environment/own_code.py`, 'MAX_UNIMPORTED_FILES', 'files stay, and their use fails', `${FILES} › test_the_files_of_an_own_package`],
+  [`${PYTHON}/_environment/own_code.py`, 'MAX_DATA_BYTES', 'files stay, and their use fails', `${FILES} › test_the_files_of_an_own_package`],
+  [`${PYTHON}/_workflow.py`, '_SHARED_BYTES', 'files stay, and their use fails', `${FILES} › test_the_undeclared_files_of_a_workflow`],
+  [`${PYTHON}/_workflow.py`, '_CHANGED_BYTES', 'files stay, and their use fails', `${FILES} › test_the_undeclared_files_of_a_workflow`],
+  [`${PYTHON}/_workflow.py`, '_MENTIONED_BYTES', 'files stay, and their use fails', `${FILES} › test_the_undeclared_files_of_a_workflow`],
+  [`${PYTHON}/_workflow.py`, '_MAX_LINKED', 'the workflow fails', `${FILES} › test_the_entries_of_a_workflows_linked_folders`],
   ['agent/drivers/process/working-directory.ts', 'MAX_COPIED.workerBytes', 'a worker’s files are an overlay', `${SIZES} › test_files_are_as_on_the_client`],
 ];
 

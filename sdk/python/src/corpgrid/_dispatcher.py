@@ -533,8 +533,9 @@ class Dispatcher:
             may_repeat = self._session is not None and self._session.may_repeat
             is_discarded = any(again) and may_repeat
             self._console.settle(result.get("stored_as", result["shard"]), is_discarded)
-            for call, record, miss, repeats in zip(batch, records, misses, again, strict=False):
-                if self._earlier and not (repeats or is_discarded or record.outcome in FAILED_STARTS or (miss and self._is_outdated)):
+            for call, record, (_, error, _), miss, repeats in zip(batch, records, endings, misses, again, strict=False):
+                has_spoiled = self._is_outdated and (miss or type(error) is NotReproducibleError)
+                if self._earlier and not (repeats or is_discarded or has_spoiled or record.outcome in FAILED_STARTS):
                     self._earlier.served(call, record, printed or not may_repeat)
             if not self._hold(job, result["shard"], ending, device, misses):
                 continue
@@ -609,6 +610,8 @@ class Dispatcher:
         try:
             value, error = ending_of(record, self._options, device, kept)
             assert self._session is not None
+            if record.outcome == Outcome.RAISED and type(error) is NotReproducibleError and error.modules:
+                self._is_outdated = True  # That worker refuses all further calls.
             if error is None or not self._session.needs_new_environment(record.outcome, error):
                 return value, error, False
             self._is_outdated = True

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import pickle
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from concurrent.futures import BrokenExecutor
 from typing import Any
 
@@ -66,9 +66,8 @@ class UnreachableError(GridError):
 class NotReproducibleError(GridError):
     """The workers cannot get the client's environment, or a call has used a value or file that was not sent. The message says why."""
 
-
-class NotReproducibleWarning(UserWarning):
-    """The workers of a workflow will lack packages or modules of the client. The message names each, and the reason."""
+    modules: Sequence[str] = ()
+    """Those of the client without which the call has gone on."""
 
 
 class OutputError(GridError):

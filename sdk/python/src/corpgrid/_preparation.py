@@ -49,6 +49,8 @@ class Session:
         self._lock = threading.RLock()
         self._examined_at = self._examining_seconds = 0.0
         self.has_unexamined_files = False
+        self._wanted: frozenset[str] = frozenset()
+        """The modules of public packages without which a call has gone on."""
         self._settings: Settings | None = None
         self.settings: Packed
         self.spec: dict[str, Any] = {}
@@ -82,7 +84,7 @@ class Session:
                 gpu=options.gpus > 0,
                 systems=options.systems,
                 defers=self.defers,
-                warns=False,
+                wanted=self._wanted,
             )
             own, top = self.environment.own_files, self.packer.top
             self._changes.note_sent(own)
@@ -99,7 +101,7 @@ class Session:
                 listed = pickle.dumps([(name, modified, _private_mode(files[name])) for name, (_, modified, _) in versions.items()], 5)
                 bundles.insert(0, {"object": upload_file_set(self.connection, {TIMES_FILE: listed})})
             variables = [*self._changes.variables.items()]
-            absent = sorted(self.environment.absent.items())
+            absent = [(name, self.environment.absent[name]) for name in sorted(self.environment.can_send)]
             shared = Setup(layout, settings, variables, top.source if top else None, options.background, absent)
             setup = {SETUP_FILE: pickle.dumps(shared, 5)}
             setup |= {} if options.initializer is None else {INITIALIZER_FILE: options.initializer}
@@ -179,6 +181,10 @@ class Session:
             self.defers = False
             return True
         error = error.__cause__ if isinstance(error, StartError) and error.__cause__ else error
+        if type(error) is NotReproducibleError and self.may_repeat and type(error.modules) is list:
+            sendable = {name for name, can_send in self.environment.can_send.items() if can_send and name in error.modules}
+            self._wanted |= sendable
+            return bool(sendable)
         if type(error) is not ModuleNotFoundError or type(error.name) is not str:
             return False
         # The client has imported it after the environment was described, as happens in a notebook.

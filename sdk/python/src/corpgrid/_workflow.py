@@ -35,7 +35,7 @@ from ._files.record import MissFinder, Origin, named, notes_on
 from ._files.returned import ReturnedFiles
 from ._open_job import OpenJob
 from ._options import merged
-from ._worker.command import ARCHIVE, ORDER, PROJECT
+from ._worker.command import ARCHIVE, ORDER, OUTSIDE, PROJECT
 from ._worker.files import digest_of
 
 _SHARED_BYTES = 64 * 2**20
@@ -45,9 +45,9 @@ _CHANGED_BYTES = 4 * 2**20
 _MENTIONED_BYTES = 2**30
 """The same for the files and folders that a command names without declaring them."""
 _SYSTEM = {"/bin", "/sbin", "/lib", "/lib64", "/usr/bin", "/usr/sbin", "/usr/lib", "/proc", "/sys", "/dev/fd"}
-_OUTSIDE = "outside"
 _WORKFLOW_CODE = re.compile(r"snakefile|.*\.smk|profiles", re.I)
 _MAX_LINKED = 10_000
+"""Each command gets a stand-in for each entry of a linked folder."""
 _PATIENT_SECONDS = 20
 
 
@@ -89,7 +89,7 @@ class Workflow:
         self._say_once = functools.cache(lambda text: say(printable(text)))
         self._connection = Connection()
         self._running: dict[str, _Running] = {}
-        self._environment = functools.cache(lambda conda, pip: describe(self._connection, conda=conda, pip=pip).spec)
+        self._environment = functools.cache(lambda conda, pip: describe(self._connection, conda=conda, pip=pip))
         devices = self._connection.request("GET", "/api/devices")
         usable = [each for each in devices if each["state"] == "present" and each.get("os", "linux") == "linux"]
         self.most_cores: int = max((min(each["slots"] or 1, each["cores"] or 1) for each in usable), default=0)
@@ -108,16 +108,14 @@ class Workflow:
     def list_files(self) -> None:
         """Call it before commands start, so that they see what earlier ones wrote."""
         self._listing = Listing(self._folders)
-        links = (path for path in map(Path, sorted(self._listing.withheld)) if path.name[0] != "." and path.is_symlink() and path.is_dir())
-        self._linked = [*itertools.islice(itertools.chain.from_iterable(map(_tree, links)), _MAX_LINKED)]
-        """The entries of linked folders, of which a command gets the names."""
+        self._linked = _linked_entries(self._listing)
 
     def _name(self, file: str | Path) -> str:
         return _absolute(file).relative_to(self.root).as_posix()
 
     def _place(self, file: str) -> str:
         root = str(self.root).rstrip(os.sep)
-        place = PROJECT + file[len(root) :] if (file + os.sep).startswith(root + os.sep) else _OUTSIDE + os.path.splitdrive(file)[1]
+        place = PROJECT + file[len(root) :] if (file + os.sep).startswith(root + os.sep) else OUTSIDE + os.path.splitdrive(file)[1]
         return place.replace(os.sep, "/")
 
     def _upload(self, files: Iterable[str]) -> list[dict[str, Any]]:
@@ -151,10 +149,6 @@ class Workflow:
         withheld = {file: version_of(os.stat(file)) for file in unsent if os.path.isfile(file) and not is_within(file, products)}
         absent = {file: each for file, each in (others | withheld).items() if file not in sent}
         places = {path: self._place(path) for path in (root, *filter(is_outside, inputs))}
-        if any(root in text for text in (*command.texts, *command.inputs)) or len(places) > 1:
-            self._say_once(
-                f"{command.title} has absolute paths, which become those of the worker's copies. An output that records one will differ."
-            )
         order = {
             "places": places,
             "outdated": [self._place(file) for file in self._shared.keys() - sent.keys()],
@@ -178,8 +172,10 @@ class Workflow:
             except FileNotFoundError as error:  # The workflow has removed a temporary file since the listing.
                 if self._listing.files.pop(str(error.filename), None) is None:
                     raise
-        order |= {**command.order, "command": command.line, "cwd": self._name("."), "products": names}
-        environment = self._environment(*map(tuple, packages))
+        described = self._environment(*map(tuple, packages))
+        environment = described.spec
+        private = {name: described.absent[name] for name, can_send in described.can_send.items() if not can_send}
+        order |= {**command.order, "command": command.line, "cwd": self._name("."), "products": names, "modules": private}
         bundles = [*environment["bundles"], *files, {"object": upload_file_set(self._connection, {ORDER: pickle.dumps(order)})}]
         spec["fileTimes"] = upload_times(self._connection, versions)
         job = OpenJob(self._connection, lambda _: None)
@@ -298,6 +294,20 @@ def _extract(archive: tarfile.TarFile, member: tarfile.TarInfo, folder: Path) ->
 
 def _absolute(file: str | Path) -> Path:
     return Path(os.path.abspath(file))
+
+
+def _linked_entries(listing: Listing) -> list[Path]:
+    """Those of linked folders, of which a command gets the names."""
+    entries: list[Path] = []
+    for link in map(Path, sorted(listing.withheld)):
+        if link.name[0] != "." and link.is_symlink() and link.is_dir():
+            entries += itertools.islice(_tree(link), _MAX_LINKED + 1)
+        if len(entries) > _MAX_LINKED:
+            raise ValueError(
+                f"with {os.path.relpath(link)}, the linked folders have over {_MAX_LINKED:,} entries, too many to list for each job; "
+                "remove that link, and declare the inputs by their real paths"
+            )
+    return entries
 
 
 def _tree(path: Path) -> Iterator[Path]:

@@ -68,7 +68,10 @@ class Executor(RemoteExecutor):
             raise WorkflowError(error) from error
 
     def run_jobs(self, jobs: list[Any]) -> None:
-        self._grid.list_files()
+        try:
+            self._grid.list_files()
+        except ValueError as error:
+            raise WorkflowError(error) from error
         super().run_jobs(jobs)
 
     def run_job(self, job: Any) -> None:

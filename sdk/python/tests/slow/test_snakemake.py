@@ -184,7 +184,7 @@ rule absolute:
     input: expand("RAW/{name}", name=glob_wildcards("RAW/{name}").name), os.path.abspath("data/a.txt"), workflow.source_path("data/b.txt")
     output: "out/absolute"
     params: Path(workflow.basedir) / "data/c.txt", workflow.source_path("data/d.txt")
-    shell: "cat {input} {params} {workflow.basedir}/data/e.txt > {output}"
+    shell: "cat {input} {params} {workflow.basedir}/data/e.txt > {output}; (pwd; echo {params[0]} {input[0]}) >> {output}"
 
 rule first:
     output: temp("out/first")
@@ -215,8 +215,7 @@ def test_the_worker_runs_the_job_that_the_client_resolved(tmp_path: Path, monkey
         "script.py": "open(snakemake.output[0], 'w').write(str([snakemake.params.names, snakemake.config]))",
     }
     write(tmp_path / "flow", code)
-    stderr = on_grid_as_locally(tmp_path / "flow")
-    assert "rule absolute has absolute paths" in stderr
+    assert "worker" not in on_grid_as_locally(tmp_path / "flow")
 
 
 DIFFERENT = """
@@ -262,6 +261,34 @@ def test_what_cannot_be_sent_or_returned_fails_its_rule(tmp_path: Path, monkeypa
     for text in ("the parameter password differs", "the code differs", "hidden looked for '.hidden'", "notes is no declared output"):
         assert text in result.stderr
     assert "it names $API_TOKEN" in run(tmp_path, "token", *flags).stderr
+
+
+PRIVATE = r"""
+rule fallback:
+    output: "fallback"
+    run:
+        try:
+            import native
+        except ImportError:
+            shell("touch {output}")
+rule binary:
+    output: "binary"
+    shell: "printf '\\0%s' $PWD/notes > {output}"
+rule unrelated:
+    output: "unrelated"
+    shell: "touch {output}"
+"""
+
+
+def test_a_rule_fails_without_a_private_package_or_with_a_workers_path(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    info = {"METADATA": "Name: native\nVersion: 1+acme", "WHEEL": "Tag: py3-none-linux_x86_64", "RECORD": "native/fast.so,,1"}
+    write(tmp_path / "site-packages", {"native/fast.so": "", **{f"native-1+acme.dist-info/{name}": text for name, text in info.items()}})
+    monkeypatch.setenv("PYTHONPATH", str(tmp_path / "site-packages"), prepend=os.pathsep)
+    write(tmp_path / "flow", {"Snakefile": PRIVATE, "notes": ""})
+    result = run(tmp_path / "flow", "fallback", "binary", "unrelated", "--executor", "corpgrid", "--jobs", "3", "--keep-going")
+    assert files_of(tmp_path / "flow").keys() == {"Snakefile", "notes", "unrelated"}, result.stderr
+    for text in ("gone on without the module native", "binary contains the worker's path"):
+        assert text in result.stderr
 
 
 UNDECLARED = """

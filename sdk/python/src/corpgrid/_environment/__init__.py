@@ -5,9 +5,8 @@ from __future__ import annotations
 import platform
 import re
 import sys
-import warnings
-from collections.abc import Iterable, Mapping, Sequence
-from dataclasses import dataclass
+from collections.abc import Collection, Iterable, Mapping, Sequence
+from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
 
@@ -15,12 +14,12 @@ from packaging.requirements import InvalidRequirement, Requirement
 from packaging.utils import canonicalize_name
 
 from .._connection import Connection
-from .._errors import NotReproducibleError, NotReproducibleWarning, grid_error
+from .._errors import NotReproducibleError, grid_error
 from .._file_set import upload_file_set
 from .._program.imports import loaded_sources
 from .._worker.messages import STUB
 from .installed import Package, installed_packages
-from .origin import WELL_KNOWN, private_reason
+from .origin import WELL_KNOWN, is_for_other_system, private_reason
 from .own_code import OwnCode
 from .requirements import read_conda, read_pip
 from .reuse import built_environments, bytecode_of
@@ -42,10 +41,10 @@ class Plan:
     stubs: list[str]
     """The modules of the packages that are built only once a call imports one of them."""
     own_files: dict[str, Path]
-    problems: dict[str, str]
-    """The packages and modules to warn of, with the reason."""
     absent: dict[str, str]
     """Why the workers cannot import a module of the client, by its name."""
+    can_send: dict[str, bool]
+    """For those of them that could exist on the workers' system: whether their package is public, so that it can be `wanted`."""
 
 
 @dataclass(frozen=True)
@@ -54,6 +53,7 @@ class Environment:
     """The fields `environment`, `bundles`, `env` and `run` of the job spec."""
     absent: Mapping[str, str]
     own_files: Mapping[str, Path]
+    can_send: Mapping[str, bool] = field(default_factory=dict)
 
     def explain(self, module: str) -> str | None:
         """A note for a worker's ModuleNotFoundError, if the client has the module."""
@@ -68,9 +68,9 @@ def describe(
     gpu: bool = False,
     systems: Sequence[str] = (),
     defers: bool = False,
-    warns: bool = True,
+    wanted: Collection[str] = (),
 ) -> Environment:
-    """Uploads the files that the workers need. If it `warns`, a NotReproducibleWarning names what they will lack.
+    """Uploads the files that the workers need. `wanted` are further modules, for which libraries have looked.
 
     `pip` and `conda` add packages, or replace the installed ones of the same names. The job runs `python -m corpgrid._worker`. With
     `defers`, the caller must handle `Outcome.NEEDS_PACKAGES`.
@@ -78,11 +78,7 @@ def describe(
     given, from_conda = read_pip(pip), read_conda(conda)
     is_plain = not (given.packages or given.constraints or from_conda or gpu or set(systems) - {"linux"})
     built, is_alike = built_environments(connection, _python_package([])) if is_plain else ([], False)
-    plan = make_plan(given.packages, from_conda, given.constraints, built, is_alike, systems, defers)
-    if warns and plan.problems:
-        lines = "".join(f"\n  {name}: {why}" for name, why in sorted(plan.problems.items()))
-        fix = 'Code that imports one of them will fail. If the grid\'s own index has it, name it: Executor(pip=["NAME==VERSION"]).'
-        warnings.warn(f"the workers will not have:{lines}\n{fix}", NotReproducibleWarning, stacklevel=2)
+    plan = make_plan(given.packages, from_conda, given.constraints, built, is_alike, systems, defers, wanted)
     loaded = loaded_sources()
     stubs = {f"{module}/__init__.py": STUB for module in plan.stubs}
     # A pure package may have programs, as PuLP has its solver, so the files keep their permission to be executed.
@@ -98,7 +94,7 @@ def describe(
         "env": {"PYTHONPATH": f"/work:/work/{_PACKAGES}"},
         "run": ["python", "-m", "corpgrid._worker"],
     }
-    return Environment(spec, plan.absent, plan.own_files)
+    return Environment(spec, plan.absent, plan.own_files, plan.can_send)
 
 
 def make_plan(
@@ -109,6 +105,7 @@ def make_plan(
     is_alike: bool = False,
     systems: Sequence[str] = (),
     defers: bool = False,
+    wanted: Collection[str] = (),
 ) -> Plan:
     """Reads only this machine. `limits` are pip's constraints; `built` and `is_alike` are the result of `built_environments`."""
     packages = installed_packages()
@@ -127,6 +124,7 @@ def make_plan(
     loaded_by_libraries -= selector.left_to_builder()
     own = [packages[name] for name in ("corpgrid", "cloudpickle", "packaging") if name in packages]
     selector.add([*own, *(code.used - {packages.get("ipython"), packages.get("ipykernel")}), *loaded_by_libraries])
+    selector.add(package for package in packages.values() if not package.modules.isdisjoint(wanted) and not private_reason(package))
     for package, extras in asked:
         selector.add([package], extras)
     chosen = selector.chosen
@@ -147,7 +145,8 @@ def make_plan(
     missing = {package: f"it has compiled code, and {why}" for package, why in private.items() if not package.is_pure}
     missing = {package: why for package, why in {**missing, **chosen.missing}.items() if package.name not in replaced}
     absent = {module: f"{module} was not sent to the workers: {why}." for module, why in code.problems.items()}
-    for package in set(packages.values()) - chosen.copied - chosen.named:
+    can_send = dict.fromkeys(absent, False)
+    for package in (set(packages.values()) - chosen.copied - chosen.named).union(chosen.missing):
         why = missing.get(package, "the program did not import it when the job started")
         if package.is_pure:
             fix = f'Name it: Executor(pip=["{package.name}"])'
@@ -157,9 +156,10 @@ def make_plan(
             fix = f'Name it: Executor(pip=["{pip_pin(package)}"])'
         note = f"{package.name} was not sent to the workers: {why}. {fix}."
         absent.update((module, note) for module in package.modules if package.name not in replaced)
-    problems = {**{f"{package.name} {package.version}": why for package, why in missing.items()}, **chosen.unknown, **code.problems}
+        if package.name not in replaced and not is_for_other_system(package):
+            can_send.update(dict.fromkeys(package.modules, package not in missing and package not in private))
     files = {**files_of(chosen.copied - added, deferred), **_client_files(replaced)}
-    return Plan(request, files, files_of(added), [name for each in deferred for name in each.modules], code.files, problems, absent)
+    return Plan(request, files, files_of(added), [name for each in deferred for name in each.modules], code.files, absent, can_send)
 
 
 def package_request(

@@ -12,6 +12,7 @@ import sys
 from pathlib import Path
 
 from . import background, script, script_state
+from .absent import AbsentModules
 from .calls import Runner, Shard
 from .files import WorkFolder
 from .messages import CALLS_VARIABLE, INITIALIZER_FILE, RESTART_ITEM, SETUP_FILE, TIMES_FILE, Outcome, Setup
@@ -19,7 +20,6 @@ from .output import Output
 from .processes import WORKER_VARIABLE
 from .restart import Processes
 from .times import set_times
-from .withheld import withhold_modules
 
 _SIZES = struct.Struct("<II")
 
@@ -51,17 +51,19 @@ def main(result_limit: str, results: str) -> None:
     if Path(TIMES_FILE).exists():
         set_times(pickle.loads(Path(TIMES_FILE).read_bytes()))
     processes, top = Processes(), os.getcwd()
+    absent = AbsentModules(dict(setup.absent_modules))
     folder = WorkFolder(setup.layout)
     script.install(setup.top, folder.script)
     background.watch(setup.allows_background)
-    withhold_modules(dict(setup.absent_modules))
+    sys.meta_path.append(absent)
     unfinished = processes.fork(output)
     # The sandbox recognizes the listing of an import only if this process has made the folder's finder.
     for name in (top, os.getcwd()):
         sys.path_importer_cache.pop(name, None)
     os.environ[WORKER_VARIABLE] = str(os.getpid())
     faulthandler.enable()
-    runner = Runner(int(result_limit), results == "pickle", folder, output, setup, initializer, int(os.environ.get(CALLS_VARIABLE, 0)))
+    max_calls = int(os.environ.get(CALLS_VARIABLE, 0))
+    runner = Runner(int(result_limit), results == "pickle", folder, absent, output, setup, initializer, max_calls)
     served = 0
     if unfinished is not None:
         served = unfinished.turn.earlier_shards + 1 if unfinished.turn else 0

@@ -14,6 +14,7 @@ from typing import Any
 
 from .._errors import GridError
 from . import background, kept, script, script_state
+from .absent import AbsentModules
 from .encode import OversizeError, encode, named_classes
 from .files import WorkFolder
 from .hints import add_hint
@@ -80,10 +81,19 @@ class Shard:
 
 class Runner:
     def __init__(
-        self, limit: int, pickle_results: bool, folder: WorkFolder, output: Output, setup: Setup, initializer: bytes | None, max_calls: int
+        self,
+        limit: int,
+        pickle_results: bool,
+        folder: WorkFolder,
+        absent: AbsentModules,
+        output: Output,
+        setup: Setup,
+        initializer: bytes | None,
+        max_calls: int,
     ) -> None:
         """With `max_calls`, the process runs no more calls than that."""
         self._folder = folder
+        self._absent = absent
         self._output = output
         self._setup = setup
         self._initializer = initializer
@@ -107,7 +117,7 @@ class Runner:
                 with self._output.discarded():
                     os.chdir(self._setup.layout.start)
                     script.start()
-                    raise_if_caught()
+                    self._raise_if_caught()
             except BaseException as error:
                 self._failed_start = Outcome.TOP_RAISED, self._describe(error)
                 return
@@ -124,7 +134,7 @@ class Runner:
                 self._folder.discard_imports_writes()
                 with background.noting_exit_handlers():
                     awaited(initializer(*arguments))
-                raise_if_caught()
+                self._raise_if_caught()
                 self._folder.keep_files()
             except BaseException as error:
                 self._failed_start = Outcome.INITIALIZER_RAISED, self._describe(error)
@@ -221,13 +231,14 @@ class Runner:
                 try:
                     with deadline(time_limit) if time_limit else contextlib.nullcontext(), background.noting_exit_handlers():
                         forget_refusals()
+                        self._absent.start_call()
                         value = awaited(target(*args, **kwargs))
-                        raise_if_caught()
+                        self._raise_if_caught()
                     break
                 except Exception as error:
                     if (retries := retries - 1) < 0:
                         if not isinstance(error, ImportError | GridError):
-                            raise_if_caught()  # The program's fallback may have failed.
+                            self._raise_if_caught()  # The program's fallback may have failed.
                         raise
                     print(f"corpgrid: a call raised {type(error).__name__}, and is tried again", file=sys.stderr)
             del args, kwargs, in_function, in_arguments
@@ -238,9 +249,14 @@ class Runner:
         except script_state.Outdated:
             raise
         except BaseException as error:
+            self._absent.read_notes()  # They are not those of the next call.
             with contextlib.suppress(GridError):
                 background.finish()
             return Outcome.RAISED, self._describe(error)
+
+    def _raise_if_caught(self) -> None:
+        raise_if_caught()
+        self._absent.raise_if_missed()
 
     def _results_of(self, inputs: Inputs, files: Mapping[str, str]) -> list[Any]:
         """Of the futures in the function, and of those in the arguments."""

@@ -4,20 +4,17 @@ import builtins
 import os
 import sys
 import types
-from collections.abc import Collection, Mapping
+from collections.abc import Collection
 from typing import Any, NoReturn
 
 from .._errors import NotReproducibleError
 from .objects import is_own_module
-from .processes import WORKER_VARIABLE
 
 SECRET_FIX = 'Give it to the job with Executor(job={"secrets": [...]}), or if it is no secret, pass it as an argument.'
 OWN_OBJECT = "own"
 """The kind of an instance of the user's classes. Other kinds are `function`, the name of a built-in class, or empty."""
 _OF_VARIABLES = ("os", "collections", "_collections_abc", "posixpath", "ntpath")
 _refused: list[tuple[str, str]] = []
-_refused_at_import: dict[str, tuple[str, str]] = {}
-"""By the name of the module that was being imported. Its state lasts longer than a call."""
 
 
 def is_own_caller(*through: str) -> bool:
@@ -69,9 +66,6 @@ def refuse(value: Withheld, *_: object, **__: object) -> NoReturn:
 
 def raise_if_caught() -> None:
     """Raises again if the program has caught a refusal, and has gone on without the value."""
-    for importer, refusal in _refused_at_import.items():
-        if importer in sys.modules:
-            _refused.append(refusal)
     if _refused:
         message, fix = _refused[0]
         raise NotReproducibleError("NOT_SENT", message, fix=fix)
@@ -104,26 +98,3 @@ def withhold_variables(names: Collection[str]) -> None:
 
     if names:
         os.environ.__class__ = Environment
-
-
-def withhold_modules(reasons: Mapping[str, str]) -> None:
-    """The import fails as usual, but the program's own code cannot go on without the module. Libraries try many optional ones."""
-
-    def find_spec(name: str, *_: object) -> None:
-        # Other packages may have brought the namespace.
-        is_in_namespace = getattr(sys.modules.get(name.rpartition(".")[0]), "__file__", "") is None
-        if (reason := reasons.get(name) or reasons.get(name.partition(".")[0] if is_in_namespace else name)) is None:
-            return
-        frame = sys._getframe(1)
-        while frame.f_back and str(frame.f_globals.get("__name__")).split(".")[0] in ("importlib", "_frozen_importlib"):
-            frame = frame.f_back
-        if not _is_own(frame):
-            return
-        refusal = f"The program has gone on without the module {name}. {reason}", "Make it available, or remove the import."
-        if os.environ.get(WORKER_VARIABLE) != str(os.getpid()):  # No call would see what a forked child has noted.
-            raise NotReproducibleError("NOT_SENT", refusal[0], fix=refusal[1])
-        _refused[:] = [refusal]
-        if frame.f_code.co_name == "<module>":
-            _refused_at_import[str(frame.f_globals.get("__name__"))] = refusal
-
-    sys.meta_path.append(types.SimpleNamespace(find_spec=find_spec))

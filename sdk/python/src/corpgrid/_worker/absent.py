@@ -1,0 +1,67 @@
+"""Finds the failed imports of modules that only the client has. They fail as usual, but no result may come of going on without them."""
+
+import os
+import sys
+import types
+from collections.abc import Mapping
+from typing import Any
+
+from .._errors import NotReproducibleError
+from .processes import WORKER_VARIABLE
+from .startup import sitecustomize
+
+_NOTES = os.path.join(".packages", ".failed-imports")
+
+
+class AbsentModules:
+    def __init__(self, reasons: Mapping[str, str]) -> None:
+        """Watches the Pythons that this process starts from now on."""
+        self._reasons = reasons
+        self._missed: set[str] = set()
+        self._in_call: set[str] = set()
+        self._at_import: dict[str, set[str]] = {}
+        """By the name of a module that was being imported. Its state lasts longer than a call."""
+        self._descriptor: int | None = None
+        if reasons:
+            os.makedirs(os.path.dirname(notes := os.path.abspath(_NOTES)), exist_ok=True)
+            self._descriptor = os.open(notes, os.O_RDONLY | os.O_CREAT, 0o666)
+            self._notes = sitecustomize.Notes(notes)
+            os.environ.update({sitecustomize.NOTES_VARIABLE: notes, sitecustomize.PREFIX_VARIABLE: sys.prefix})
+            os.environ["PYTHONPATH"] = os.environ.get("PYTHONPATH", "") + os.pathsep + os.path.dirname(sitecustomize.__file__)
+
+    def find_spec(self, name: str, *_: Any) -> None:
+        """As the last of the finders, it also watches this process and its forked children."""
+        if not (absent := self._reasons.keys() & sitecustomize.names_of(name)):
+            return
+        frame: types.FrameType | None = sys._getframe(1)
+        while frame and str(frame.f_globals.get("__name__")).split(".")[0] in ("importlib", "_frozen_importlib"):
+            frame = frame.f_back
+        if frame and frame.f_globals.get("__package__") == __package__:
+            return
+        if os.environ.get(WORKER_VARIABLE) != str(os.getpid()):
+            self._notes.find_spec(name)
+        self._in_call |= absent
+        while frame:
+            if frame.f_code.co_name == "<module>" and frame.f_globals.get("__package__") != __package__:
+                self._at_import.setdefault(str(frame.f_globals.get("__name__")), set()).update(absent)
+            frame = frame.f_back
+
+    def start_call(self) -> None:
+        """Forgets the imports whose errors have reached the worker."""
+        self._in_call.clear()
+
+    def read_notes(self) -> None:
+        noted = b""
+        while self._descriptor is not None and (block := os.read(self._descriptor, 2**16)):
+            noted += block
+        self._in_call.update(filter(self._reasons.__contains__, os.fsdecode(noted).split()))
+
+    def raise_if_missed(self) -> None:
+        """Once it has raised, it always does, because the process may remember that the module is missing."""
+        self.read_notes()
+        self._missed.update(self._in_call, *(names for importer, names in self._at_import.items() if importer in sys.modules))
+        if self._missed:
+            message = f"The program or a library has gone on without the module {min(self._missed)}. {self._reasons[min(self._missed)]}"
+            error = NotReproducibleError("NOT_SENT", message, fix="Make it available, or remove the import or the package.")
+            error.modules = sorted(self._missed)
+            raise error

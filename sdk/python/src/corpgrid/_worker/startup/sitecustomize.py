@@ -1,0 +1,32 @@
+"""Each Python that a call or a rule starts finds this module on its path, and notes the imports that fail (see absent.py)."""
+
+import os
+import sys
+
+NOTES_VARIABLE = "GRID_FAILED_IMPORTS"
+PREFIX_VARIABLE = "GRID_PYTHON_PREFIX"
+
+
+def names_of(module: str) -> "list[str]":
+    """With that of its namespace, which other packages may have brought."""
+    is_in_namespace = getattr(sys.modules.get(module.rpartition(".")[0]), "__file__", "") is None
+    return [module, module.partition(".")[0]] if is_in_namespace else [module]
+
+
+class Notes:
+    """The last of the finders."""
+
+    def __init__(self, file: str) -> None:
+        self._file = file
+
+    def find_spec(self, name: str, *_: object) -> None:
+        try:
+            with open(self._file, "ab") as notes:
+                notes.write(os.fsencode(" ".join(names_of(name)) + "\n"))
+        except OSError:  # The process has given up its permissions.
+            pass
+
+
+# Another Python, such as the system's, would not have the client's packages either.
+if __name__ == "sitecustomize" and os.environ.get(PREFIX_VARIABLE) == sys.prefix:
+    sys.meta_path.append(Notes(os.environ[NOTES_VARIABLE]))

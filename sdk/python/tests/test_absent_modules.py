@@ -1,0 +1,87 @@
+"""No result comes of going on without a package that only the client has."""
+
+import multiprocessing
+import subprocess
+import sys
+from collections.abc import Callable, Iterator
+from pathlib import Path
+from typing import Any
+
+import cloudpickle
+import pytest
+from local_grid import LocalGrid
+
+import corpgrid
+from corpgrid._environment import Environment
+
+pytestmark = pytest.mark.timeout(120)
+FALLBACK = "try:\n    import {}\nexcept ImportError:\n    pass"
+LIBRARY = """
+import functools, importlib.util
+@functools.cache
+def has(name): return bool(importlib.util.find_spec(name))
+"""
+
+
+@pytest.fixture(autouse=True)
+def grid(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[None]:
+    """The client has the packages `private` and `public`."""
+
+    def describe(*_: object, wanted: frozenset[str], **__: object) -> Environment:
+        can_send = {"private": False} | ({} if "public" in wanted else {"public": True})
+        files = {f".packages/{name}.py": b"" for name in wanted} | {".packages/library.py": LIBRARY.encode()}
+        bundles = [{"object": corpgrid._preparation.upload_file_set(local, files)}]
+        return Environment({"run": [], "bundles": bundles}, dict.fromkeys(can_send, "The reason."), {}, can_send)
+
+    monkeypatch.chdir(tmp_path)
+    for patch in (local := LocalGrid()).patches():
+        monkeypatch.setattr(*patch)
+    monkeypatch.setattr("corpgrid._preparation.describe", describe)
+    cloudpickle.register_pickle_by_value(sys.modules[__name__])
+    yield
+    cloudpickle.unregister_pickle_by_value(sys.modules[__name__])
+
+
+def in_library(name: str) -> Any:
+    return __import__("library").has(name)
+
+
+def in_child(method: str, name: str) -> None:
+    process = multiprocessing.get_context(method).Process(target=exec, args=(FALLBACK.format(name), {}))
+    process.start()
+    process.join()
+
+
+FALLBACKS: dict[str, Callable[[str], object]] = {
+    "library": in_library,
+    "subprocess": lambda name: subprocess.call([sys.executable, "-c", FALLBACK.format(name)]),
+    "spawn": lambda name: in_child("spawn", name),
+    "fork": lambda name: in_child("fork", name),
+}
+
+
+@pytest.mark.parametrize("where", FALLBACKS)
+def test_going_on_without_a_private_package_raises(where: str) -> None:
+    with corpgrid.Executor(1) as executor:
+        assert executor.submit(FALLBACKS[where], "nowhere").exception() is None
+        for future in [executor.submit(FALLBACKS[where], "private") for _ in range(2)]:
+            assert "without the module private. The reason." in str(future.exception())
+        assert executor.submit(abs, -1).result() == 1
+
+
+def test_a_public_package_is_sent_unless_the_call_cannot_be_repeated() -> None:
+    with corpgrid.Executor(2) as executor:
+        assert list(executor.map(in_library, ["public"] * 3)) == [True] * 3
+    with corpgrid.Executor(2, job={"network": {"allow": ["example.com"]}}) as executor:
+        assert "without the module public" in str(executor.submit(in_library, "public").exception())
+
+
+def test_an_import_error_that_is_not_caught_stays_and_spoils_no_later_call() -> None:
+    def in_pool() -> None:
+        with multiprocessing.get_context("fork").Pool(1) as pool:
+            pool.apply(exec, ("import private", {}))
+
+    with corpgrid.Executor(1) as executor:
+        for call in (in_pool, lambda: __import__("private")):
+            assert type(executor.submit(call).exception()) is ModuleNotFoundError
+            assert executor.submit(abs, -1).result() == 1
