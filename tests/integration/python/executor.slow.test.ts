@@ -72,7 +72,7 @@ it('a second Python run reads only the changed part of its files', async () => {
 }, 900_000);
 
 it('a Python call can be retried, limited and stopped, and a detached map is collected in order by another process', async () => {
-  await expectToPass('test_control.py', 6);
+  await expectToPass('test_control.py', 8);
 });
 
 it('Python calls with durable=False share a lease, and give the same results, errors and output', async () => {

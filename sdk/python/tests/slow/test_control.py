@@ -125,3 +125,28 @@ def test_a_detached_map_may_be_empty_or_have_more_calls_than_shards(grid: corpgr
     monkeypatch.setattr(_detached, "_MAX_SHARDS", 3)
     assert list(grid.map(slow, range(10), detach=str(uuid.uuid4()))) == list(range(10))
     assert list(grid.map(slow, [], detach=str(uuid.uuid4()))) == []
+
+
+@pytest.mark.parametrize("durable", [True, False])
+def test_a_single_worker_keeps_its_state_through_a_crash_and_changed_files(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, durable: bool
+) -> None:
+    def count(command: str = "") -> tuple[int, str]:
+        vars(sys)["count"] = vars(sys).get("count", 0) + 1
+        return vars(sys)["count"], command and subprocess.check_output(command, shell=True, text=True)
+
+    monkeypatch.chdir(tmp_path)
+    Path("out").mkdir()
+    Path("out/given").write_text("first")
+    with corpgrid.Executor(1, files=["out"], durable=durable, **SMALL) as executor:
+        assert executor.submit(count).result() == (1, "")
+        assert type(executor.submit(os._exit, 7).exception()) is corpgrid.WorkerError
+        assert executor.submit(count, "mkdir out/new; cp out/given out/new/copy").result() == (2, "")
+        Path("out/given").write_text("second")
+        Path("out/added").write_text("third")
+        assert executor.submit(count, "cat out/new/* out/given out/added | tee out/new/all").result() == (3, "firstsecondthird")
+        Path("out/new/copy").unlink()
+        assert executor.submit(count, "ls out/new").result() == (4, "all\n")
+        assert type(executor.submit(os._exit, 7).exception()) is corpgrid.WorkerError
+        assert "cannot be repeated" in str(executor.submit(count).exception())
+        assert executor.submit(count, "cat out/new/all").result() == (1, "firstsecondthird")
