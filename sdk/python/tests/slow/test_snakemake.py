@@ -215,7 +215,7 @@ def test_the_worker_runs_the_job_that_the_client_resolved(tmp_path: Path, monkey
         "script.py": "open(snakemake.output[0], 'w').write(str([snakemake.params.names, snakemake.config]))",
     }
     write(tmp_path / "flow", code)
-    assert "worker" not in on_grid_as_locally(tmp_path / "flow")
+    assert "absolute paths" not in on_grid_as_locally(tmp_path / "flow")
 
 
 DIFFERENT = """
