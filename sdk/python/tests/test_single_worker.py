@@ -148,3 +148,11 @@ def test_the_worker_is_kept_while_idle_and_gets_no_spare_copy() -> None:
     with corpgrid.Executor(1) as executor:
         spec = executor._dispatcher.session().spec
     assert (spec["worker"], spec["copies"]) == ({"idleSeconds": 86_400}, False)
+
+
+def test_repetitions_that_never_finish_raise(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("corpgrid._batches._MAX_CALLS", 1)
+    with corpgrid.Executor(1) as executor:
+        assert list(executor.map(count, [int] * 2)) == [(1, 0), (2, 0)]
+        monkeypatch.setattr("corpgrid._open_job.OpenJob.is_full", property(lambda job: job.shards > 0))
+        assert "so were its successors" in str(executor.submit(count).exception())

@@ -8,6 +8,7 @@ from concurrent.futures import Future
 
 from ._batches import Call
 from ._errors import NotReproducibleError
+from ._failures import MAX_REPEATS
 from ._outcomes import ONE_WORKER_FIX, Record
 
 _MAX_SECONDS = 10
@@ -21,6 +22,8 @@ class EarlierCalls:
     def __init__(self) -> None:
         self._expected: dict[Call, bytes] = {}
         """The repetitions that have not given their first result again."""
+        self._interruptions = 0
+        """The jobs in a row that have ended before them."""
         self.is_due_new_pool = False
         """The next job starts without the state: the program has edited code, or a changed global has ended a worker that cannot fork."""
         self.clear()
@@ -51,6 +54,9 @@ class EarlierCalls:
             self.clear()
         if not self.is_complete:
             raise self._lost("its earlier calls cannot be repeated to restore its state")
+        self._interruptions = self._interruptions + 1 if self._expected else 0
+        if self._interruptions > MAX_REPEATS:
+            raise self._lost("so were its successors")
         repeated = {dataclasses.replace(call, receiver=Future()): payload for call, payload in self._served}
         self._expected |= repeated
         self.clear()

@@ -206,7 +206,7 @@ def test_a_worker_that_forges_a_pickle_runs_no_code_on_the_client(tmp_path: Path
 
 def test_calls_go_to_a_new_job_when_theirs_has_ended_or_is_full(api: Connection, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(_open_job, "MAX_SHARDS", 3)
-    with corpgrid.Executor(1, name="renewed", **SMALL) as executor:
+    with corpgrid.Executor(2, name="renewed", **SMALL) as executor:
         assert executor.submit(abs, -1).result() == 1
         api.request("POST", f"/api/jobs/{jobs_named(api, 'renewed')[0]['id']}/cancel", {})
         assert [executor.submit(abs, -index).result() for index in range(5)] == list(range(5))

@@ -71,7 +71,7 @@ def test_the_end_of_a_job_fails_its_calls_and_later_ones_get_a_new_job(api: Conn
     started = threading.Event()
     monkeypatch.setattr("corpgrid._console._write", lambda _, text: started.set() if "started" in text else None)
     monkeypatch.setattr(_called_job, "_IDLE_SECONDS", 0)
-    with corpgrid.Executor(1, **LEASED) as executor:
+    with corpgrid.Executor(2, **LEASED) as executor:
         running = executor.submit(lambda: [print("started"), time.sleep(600)])  # type: ignore[func-returns-value]
         assert started.wait(120)
         api.request("POST", f"{job_of(executor)}/cancel", {})
