@@ -57,11 +57,18 @@ class LocalGrid:
             (work / name).parent.mkdir(parents=True, exist_ok=True)
             (work / name).write_bytes(data)
         command = ["sh", "-c", 'exec "$0" -m corpgrid._worker "$@" 3<&0 4>&1 >&2', sys.executable, *spec["run"]]
-        path = os.pathsep.join([str(work), str(Path(corpgrid.__file__).parent.parent)])
+        path = os.pathsep.join([str(work), str(work / ".packages"), str(Path(corpgrid.__file__).parent.parent)])
         env = {**spec["env"], "PYTHONPATH": path, "CORPGRID_WORKER": "1"}
         worker = subprocess.Popen(command, cwd=work, env=env, stdin=subprocess.PIPE, stdout=subprocess.PIPE)
         self._reply_of(worker)
         return worker
+
+    def replace_workers(self) -> None:
+        """As when their machine is lost."""
+        for job in self._jobs.values():
+            for worker in job["workers"]:
+                worker.communicate()
+            job["workers"] = [self._start(job["spec"]) for _ in job["workers"]]
 
     def _reply_of(self, worker: Any) -> bytes:
         while True:
