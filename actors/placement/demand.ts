@@ -147,7 +147,7 @@ export function demandOf(spec: JobSpec, tenant = ''): Demand {
     hasWorker: spec.worker !== undefined,
     ...(spec.server && { server: spec.server }),
     ...(hasRoot(localViewIn(spec.env)) && { isCaptured: true }),
-    ...(spec.deployment !== undefined && { followsWorker: true }),
+    ...((spec.deployment !== undefined || (spec.worker !== undefined && spec.maxParallel === 1)) && { followsWorker: true }),
     ...(spec.open?.calls !== undefined && { takesCalls: true }),
     environments: environmentsOf(spec),
     systemsIfAny:
