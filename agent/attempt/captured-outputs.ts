@@ -1,15 +1,10 @@
 import path from 'node:path';
 
-import type { Layer, LeftFiles } from '#agent/drivers/driver.ts';
+import type { LeftFiles } from '#agent/drivers/driver.ts';
 import { below, splitCaptured } from '#agent/drivers/process/captured-layers.ts';
 import { type Capture, OUTER_OUTPUTS } from '#contract/environments/capture.ts';
 
 import type { Search } from './find-outputs.ts';
-
-function movedTo(folder: string, layer: Layer): Layer {
-  const entries = layer.entries.map((entry) => ({ ...entry, path: `${folder}/${entry.path}` }));
-  return { ...layer, entries, timeOf: (name) => layer.timeOf?.(name.slice(folder.length + 1)) };
-}
 
 /**
  * The searches for the outputs of a command with a local view: in its working directory, and in the folder `outside` with its other writes. `prefix`
@@ -31,15 +26,14 @@ export function capturedSearches(
   const inWork = linked ? [...work.filter(({ isOwn }) => !isOwn), links, below(linked.layer, capture.workdir.slice(1))] : [...work, links];
   const toRoot = path.relative(search.workdir, outside ?? '');
   const ofRoot = layers.concat(linked?.layer ?? []);
-  const outerInputs = linked?.outerTargets.size ? ofRoot.map((layer) => movedTo(toRoot, layer)) : [];
   const nameOf = (location: string): string =>
     location.startsWith(`${capture.workdir}/`) ? location.slice(capture.workdir.length + 1) : toRoot + location;
-  const outerTargets = new Map(linked?.outerTargets.entries().map(([link, target]) => [nameOf(link), nameOf(target)]));
+  const targets = new Map(linked?.outerTargets.entries().map(([link, target]) => [nameOf(link), nameOf(target)]));
   const inner: Search = {
     ...search,
-    layers: [...outerInputs, ...inWork],
+    layers: inWork,
     patterns: search.patterns?.filter((pattern) => !outer.includes(pattern)),
-    captured: { hidden: [...standIns, ...outerInputs], outerTargets },
+    captured: { hidden: [...standIns, ...layers], outer: linked && { root: toRoot, layers: ofRoot, targets } },
   };
   if (outside === undefined || outer.length === 0) return [{ search: inner, prefix: '' }];
   const patterns = outer.map((pattern) => pattern.slice(prefix.length));

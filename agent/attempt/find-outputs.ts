@@ -39,9 +39,17 @@ export interface Search extends Pick<TreeFiles, 'workdir' | 'seenAs' | 'changes'
     readonly isOutside?: true;
     /** Those of `layers` that the sandbox need not have shown. */
     readonly hidden: readonly Layer[];
-    /** The shard's own links that lead out of `workdir`, with their ends. Each stands for what it leads to. Paths start at `workdir`. */
-    readonly outerTargets?: ReadonlyMap<string, string>;
+    readonly outer?: OuterInputs | undefined;
   };
+}
+
+/** The shard's own links that lead out of the working directory. Each stands for what it leads to. Paths start at `Search.workdir`. */
+interface OuterInputs {
+  /** The folder that stands for the sandbox's root, and what that started with. */
+  readonly root: string;
+  readonly layers: readonly Layer[];
+  /** The end of each link. */
+  readonly targets: ReadonlyMap<string, string>;
 }
 
 export interface FoundFile {
@@ -73,6 +81,7 @@ interface Place {
 type Input = InputFolder | InputLeaf | undefined;
 
 const join = (folder: string, name: string): string => (folder === '' ? name : `${folder}/${name}`);
+const isOuter = ({ real }: Place): boolean => real.startsWith('../');
 const isWanted = ({ isMatched, isSwept }: Place): boolean => isMatched || isSwept;
 
 /** A small folder is read with a synchronous call, as small files are. Windows does not report the size of a folder. */
@@ -185,7 +194,7 @@ class OutputFinder {
     const location = path.join(workdir, real, '/');
     const stats = lstatSync(location);
     const inputs = input?.type === 'folder' ? input : undefined;
-    const upper = inputs && changes && !real.startsWith('../') && path.join(changes, real);
+    const upper = inputs && changes && !isOuter(given) && path.join(changes, real);
     const upperStats = upper ? lstatSync(upper, { throwIfNoEntry: false }) : undefined;
     const written = upper && upperStats ? await listFolder(upper, upperStats) : [];
     const changed = upper ? new Set(written.map((entry) => entry.name)) : undefined;
@@ -214,13 +223,13 @@ class OutputFinder {
       await shareEventLoop();
       await this.#guarded(place, () => this.#visitEntry(place, entry, inputs?.get(entry.name)));
     }
-    if (inputs && name === real) this.#addDeletedIn(folder, inputs, new Set(entries.map((entry) => entry.name)));
+    if (inputs && (name === real || isOuter(given))) this.#addDeletedIn(folder, inputs, new Set(entries.map((entry) => entry.name)));
 
     if (name === '') return;
     const plain: Extract<ResultEntry, { type: 'folder' }> = { type: 'folder', path: name };
     const entry = process.platform === 'win32' ? plain : withMode(plain, stats.mode);
     const isEmpty = this.#found.size + this.#links.length === countBefore;
-    const hasOtherMode = process.platform !== 'win32' && modeOf(entry) !== (inputs?.modeAt(real) ?? 0o755);
+    const hasOtherMode = process.platform !== 'win32' && modeOf(entry) !== (inputs?.mode ?? 0o755);
     // The changes in a private folder stay private in a download. Outside the working directory, modes depend on the machine.
     const isPrivate = (stats.mode & 0o005) !== 0o005 && captured?.isOutside !== true;
     const guardsChanges = 'mode' in entry && !isEmpty && (patterns === undefined || isPrivate);
@@ -268,21 +277,24 @@ class OutputFinder {
   async #visitLink(place: Place, input: Input): Promise<void> {
     const { name, real } = place;
     const isNamed = this.#named.has(name);
-    const outer = this.#search.captured?.outerTargets?.get(real);
-    if (!isWanted(place) && !isNamed && outer === undefined) return;
+    const { outer } = this.#search.captured ?? {};
+    const end = outer?.targets.get(real);
+    if (!isWanted(place) && !isNamed && end === undefined) return;
     const bytes = readlinkSync(path.join(this.#search.workdir, real), 'buffer');
     const target = bytes.toString().replaceAll(path.sep, '/');
-    if (outer !== undefined && input?.type === 'link' && input.target === target) return this.#visitOuter({ ...place, real: outer });
-    if (input?.type === 'link' && input.target === target && (!isNamed || target === STAND_INS)) return;
+    const isInput = input?.type === 'link' && input.target === target;
+    if (isInput && outer && end) return this.#visitOuter({ ...place, real: end }, outer);
+    if (isInput && (!isNamed || target === STAND_INS)) return;
     if (isUtf8(bytes)) this.#links.push({ place, target });
     else this.#refuse(name, 'is a symbolic link to a name that is not UTF-8', 'remove it');
   }
 
   /** The command may have removed the target, or put a link on the way to it. */
-  async #visitOuter(place: Place): Promise<void> {
+  async #visitOuter(place: Place, { root, layers }: OuterInputs): Promise<void> {
     const location = path.join(this.#search.workdir, place.real);
     if (ifPossible(() => realpathSync(location)) !== location) return;
-    const input = this.#inputs.at(path.posix.dirname(place.real))?.get(path.posix.basename(place.real));
+    const { dir, base } = path.parse(place.real.slice(root.length + 1));
+    const input = InputFolder.rootOf(layers).at(dir)?.get(base);
     return this.#visitEntry(place, lstatSync(location), input);
   }
 
@@ -290,6 +302,7 @@ class OutputFinder {
   async #addLink(place: Place, written: string, returned: ReadonlySet<string>): Promise<void> {
     const { workdir, seenAs, patterns, captured } = this.#search;
     const { name, real } = place;
+    if (isOuter(place) && linkProblem(name, written) === null) return this.#keepLink(place, written);
     const resolved = await resolveLink(workdir, real, seenAs);
     const isPortable = name === real && linkProblem(name, written) === null;
     const target = isPortable || resolved.kind === 'none' ? written : relativeTarget(name, resolved.name);

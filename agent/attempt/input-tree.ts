@@ -62,8 +62,10 @@ export class InputFolder {
   readonly type = 'folder';
   /** The last layer comes first. */
   readonly #parts: readonly { readonly layer: Layer; readonly branch: Branch }[];
+  readonly #path: string;
 
-  private constructor(parts: readonly { readonly layer: Layer; readonly branch: Branch }[]) {
+  private constructor(parts: readonly { readonly layer: Layer; readonly branch: Branch }[], path = '') {
+    this.#path = path;
     this.#parts = parts;
   }
 
@@ -76,10 +78,10 @@ export class InputFolder {
     return this.#parts.some(({ layer }) => layer.isOwn);
   }
 
-  /** The permission bits that it started with. `path` is its own. */
-  modeAt(path: string): number {
+  /** The permission bits that it started with. */
+  get mode(): number {
     const layer = this.#parts[0]?.layer;
-    return (layer && indexOf(layer).folderModes.get(path)) ?? 0o755;
+    return (layer && indexOf(layer).folderModes.get(this.#path)) ?? 0o755;
   }
 
   get(name: string): InputFolder | InputLeaf | undefined {
@@ -90,7 +92,7 @@ export class InputFolder {
       else if (child !== undefined && parts.length > 0) break;
       else if (child !== undefined) return { ...child, time: layer.timeOf?.(child.path) };
     }
-    return parts.length === 0 ? undefined : new InputFolder(parts);
+    return parts.length === 0 ? undefined : new InputFolder(parts, this.#path === '' ? name : `${this.#path}/${name}`);
   }
 
   /** The folder at this path below it. */

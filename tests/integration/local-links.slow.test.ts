@@ -46,9 +46,9 @@ async function project(layout: string) {
 const IDENTITY = 'cat $0; realpath $0; readlink $0 data; stat -c %F $0 data; cd data; pwd -P';
 
 describe.for(Object.entries(LAYOUTS))('with %s', ([, layout]) => {
-  it.for(['', '--capture'])('the first job with "%s" sees the links', async (flags) => {
+  it('the first job sees the links', async () => {
     const { compared, shell } = await project(layout);
-    expect((await compared(IDENTITY, flags)).jobs).toHaveLength(1);
+    expect((await compared(IDENTITY)).jobs).toHaveLength(1);
     expect(await shell('find results -name "*.csv" -o -name raw 2> /dev/null || true')).toMatchObject({ stdout: '' });
   });
 
@@ -70,6 +70,11 @@ describe.for(Object.entries(LAYOUTS))('with %s', ([, layout]) => {
   );
 });
 
+it.for(['links into a hidden folder', 'a chain of links'] as const)('a capture has %s', async (name) => {
+  const { compared } = await project(LAYOUTS[name]);
+  expect((await compared(IDENTITY, '--capture')).jobs).toHaveLength(1);
+});
+
 it('a shard’s folder has its own links, also in a job that cannot be repeated', async () => {
   const layout = 'for n in a b; do mkdir -p $FAR/all/$n; ln -s $FAR/raw/$n.csv $FAR/all/$n/reads; done; ln -s $FAR/all samples';
   const { shell, compared } = await project(layout);
@@ -78,6 +83,22 @@ it('a shard’s folder has its own links, also in a job that cannot be repeated'
   expect(await shell('find results -name "reads" -o -name out | sort')).toMatchObject({
     stdout: 'results/samples/a/out\nresults/samples/b/out\n',
   });
+});
+
+it('returns the links and deletions in a linked folder, and fails for what no link leads to any more', async () => {
+  const { shell } = await project(LAYOUTS['a link to a folder elsewhere']);
+  const run = await shell("corpgrid run --each data/a.csv -- sh -c 'gzip {file}; ln -s {name}.gz data/latest'");
+  expect([run.code, run.stderr]).toEqual([0, expect.stringContaining('deleted 1 input')]);
+  expect(await shell('zcat < results/data/latest')).toMatchObject({ stdout: '1\n' });
+  expect(await shell("corpgrid run --each data/a.csv -- sh -c 'cat {file}; rm data'")).toMatchObject({ code: 0, stdout: '1\n' });
+  const lost = await shell("corpgrid run --each data/a.csv -- sh -c 'cp {file} data/copy; rm data'");
+  expect([lost.code, lost.stderr]).toEqual([1, expect.stringContaining('raw/copy outside the working directory')]);
+});
+
+it('a file behind a linked home folder arrives as a copy', async () => {
+  const { shell } = await project('cp -r $FAR/raw ..; ln -s ana ../../alias; ln -s $(dirname ~)/alias/raw data');
+  const run = await shell("HOME=$(dirname ~)/alias corpgrid run --each 'data/*.csv' -- cat {file}");
+  expect(run, run.stderr).toMatchObject({ code: 0, stdout: '1\n2\n' });
 });
 
 it('a folder with more links than a row holds gets copies, and says so', async () => {
@@ -121,6 +142,14 @@ describe('at a terminal', () => {
     await shell('git init -q; git -c user.name=A -c user.email=a@example.com commit -q --allow-empty -m first');
     const run = await shell(typed('corpgrid run -- git shortlog -s'));
     expect(run, run.stderr).toMatchObject({ stdout: '     1\tA\n', warnings: [] });
+  });
+
+  it.for([
+    `node -e 'setInterval(() => {}, 100).unref(); process.stdin.resume()'`,
+    `sh -c '(while sleep 0.2; do :; done) & read line; kill $!'`,
+  ])('`%s` ends although one of its tasks keeps waking', async (command) => {
+    const { shell } = await capturedHome({}, grid);
+    expect(await shell(typed(`corpgrid run -- ${command}`))).toMatchObject({ code: 1, miss: expect.stringContaining('your terminal') });
   });
 
   it('a command that waits for an answer fails, and the advice gives the result', async () => {

@@ -32,7 +32,7 @@ export interface LinkedInputs {
 
 const isWithin = (folder: string, location: string): boolean => `${location}/`.startsWith(path.join(folder, '/'));
 
-/** Undefined if the links do not lead to these files, or lead to a folder that has more than the shard's inputs. */
+/** Undefined if the links do not lead to these files, or if a link or its end is a folder that the sandbox has for itself. */
 export function planLinkedInputs({ work, view: { workdir, home } }: CapturedLayers, given: InputLinks): LinkedInputs | undefined {
   const own = work.findLast(({ isOwn }) => isOwn);
   const targets = new Map(given);
@@ -57,8 +57,9 @@ export function planLinkedInputs({ work, view: { workdir, home } }: CapturedLaye
     if (targets.has(link) && !isWithin(workdir, real)) outerTargets.set(link, real);
   }
   const isShared = (real: string): boolean => [workdir, home, '/tmp'].some((folder) => isWithin(real, folder));
-  const isLinked = entries.keys().some((name) => targets.has(`/${name}`));
-  if (!own || !isLinked || outerTargets.values().some(isShared) || entries.keys().some((name) => pathProblem(name))) return undefined;
+  const links = [...targets.keys()].filter((link) => entries.has(link.slice(1)));
+  if (!own || links.length === 0 || [...links, ...outerTargets.values()].some(isShared) || entries.keys().some((name) => pathProblem(name)))
+    return undefined;
 
   const timeOf = (name: string): number | undefined => own.timeOf?.(sources.get(name) ?? path.relative(workdir, `/${name}`));
   const layer = { folder: own.folder, entries: [...entries.values()], isOwn: true, timeOf };

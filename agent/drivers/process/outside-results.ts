@@ -34,9 +34,16 @@ function isBelowLink({ own }: BorrowedSandbox, name: string): boolean {
   return parentsOf(name).some((parent) => own.entries.get(parent)?.kind === 'link');
 }
 
-/** Whether this path is at or below the target of one of the shard's own links, where the outputs are collected too. */
-function isBehindOwnLink({ linked }: BorrowedSandbox, location: string): boolean {
-  return linked?.outerTargets.values().some((target) => leadsToUser([location], target)) === true;
+/** Whether this is a file of the shard at its real path, or is behind one of the shard's links, through which it is collected. */
+function isLinkedInput({ tree, own, linked }: BorrowedSandbox, location: string): boolean {
+  if (linked === undefined) return false;
+  const { workdir, outside } = tree.files();
+  const nameOf = (each: string): string => path.relative(tree.environment['PWD'] ?? '', each);
+  const statsOf = (each: string): Stats | undefined =>
+    ifPossible(() => lstatSync(nameOf(each).startsWith('../') ? `${outside}${each}` : path.join(workdir, nameOf(each))));
+  const input = own.entries.get(nameOf(location));
+  if (input !== undefined && hasTime(statsOf(location)?.mtimeMs ?? NaN, input.time)) return true;
+  return linked.outerTargets.entries().some(([link, target]) => leadsToUser([location], target) && statsOf(link)?.isSymbolicLink());
 }
 
 /** The user's folders that this sandbox has. */
@@ -51,7 +58,7 @@ export async function lostResults(borrowed: BorrowedSandbox, { outputs = [] }: P
   if (outside === undefined || captured === undefined) return null;
   let movedByName: Map<string, WorkEntry[]> | undefined;
   function isInput(location: string, { size, mtimeMs }: Stats): boolean {
-    if (isBehindOwnLink(borrowed, location)) return true;
+    if (isLinkedInput(borrowed, location)) return true;
     const original = captured?.plan.entries.get(location.slice(1));
     // A mount point is empty, and has the default time.
     if ((original !== undefined || size === 0) && hasTime(mtimeMs, original?.time)) return true;
@@ -88,7 +95,7 @@ export function tmpWarnings(
         captured?.plan.entries.get(name.slice(1))?.time,
       ));
   const found = resultsInTmp(tree.files().tmp, { argv, printed: stdout + stderr, hasResult, unread });
-  const left = found.map((name) => `/tmp/${name}`).filter((name) => !isOfCapture(name) && !isBehindOwnLink(borrowed, name));
+  const left = found.map((name) => `/tmp/${name}`).filter((name) => !isOfCapture(name) && !isLinkedInput(borrowed, name));
   const text = `the command wrote ${listOf(left)}, but /tmp is discarded. Write to the working directory`;
   return left.length === 0 ? [] : [{ code: 'temporary', text }];
 }

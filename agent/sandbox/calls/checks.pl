@@ -138,8 +138,7 @@ sub unfound_before {
 
 sub take_uses {
   tell_use('input', '') if has_read_unsent_input();
-  end_offer() if $input_terminal && $is_offered;
-  tell_use('terminal', '') if $input_terminal && $has_read_terminal;
+  tell_use('terminal', '') if $input_terminal && $has_waited;
   return splice @checks;
 }
 

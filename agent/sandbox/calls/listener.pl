@@ -95,7 +95,7 @@ sub serve_call {
 # Serves calls until a handle is ready or the timeout has passed, and may return earlier. Returns the readable handles.
 sub serve_until {
   my ($timeout, $readers, $writers) = @_;
-  my $until_look = $input_terminal && watch_terminal($call_count);
+  my $until_look = $input_terminal && watch_terminal();
   $timeout = $until_look if $until_look && ($timeout // $until_look) >= $until_look;
   my @read = (@listeners, map { fileno $_ } @$readers, $from_commands // (), $name_server // ());
   my $polled = pack '(i s x2)*', map({ ($_, $POLLIN) } @read), map { (fileno $_, $POLLOUT) } @{ $writers // [] }, $input_writer // ();

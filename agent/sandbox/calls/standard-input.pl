@@ -5,6 +5,8 @@ my ($SEALABLE_CLOEXEC, $F_ADD_SEALS, $ALL_SEALS, $FIONREAD, $FIONBIO) = (3, 1033
 my ($unsent_input, $input_pipe);
 # The file of the input, and the write end of the pipe until that has got all of the file.
 my ($input_file, $input_writer);
+# The two ends of a terminal (terminal.pl).
+my ($input_master, $input_terminal);
 
 # Returns the path of the input. The flags are those of `CommandChecks` in ../process-tree.ts.
 sub start_input {

@@ -8,9 +8,9 @@ import { always, assemble, type FilteredArch, NOTIFY, numbered } from './filter-
 
 const SHARED = [
   'bubblewrap/supervisor-base.pl',
-  'calls/terminal.pl',
   'calls/standard-input.pl',
   'calls/listener.pl',
+  'calls/terminal.pl',
   'calls/record.pl',
   'calls/limited-calls.pl',
   'calls/delay-signals.pl',

@@ -1,13 +1,14 @@
 # Pseudo-terminals: that of an entered command, and the standard input of a command whose user's is a terminal.
 
-my ($O_RDWR, $O_NOCTTY, $ICANON, $IUTF8, $TCIFLUSH) = (2, 0x100, 2, 0x4000, 0);
+my ($O_RDWR, $O_NOCTTY, $IUTF8, $TCIFLUSH) = (2, 0x100, 0x4000, 0);
 my ($TCGETS, $TCSETS, $TCFLSH, $TIOCSCTTY, $TIOCSWINSZ) = (0x5401, 0x5402, 0x540b, 0x540e, 0x5414);
 my ($TIOCGPTN, $TIOCSPTLCK) = (0x80045430, 0x40045431);
-my ($LOOK_SECONDS, $OFFER_SECONDS) = (0.5, 0.05);
-# The two ends of the standard input, and whether the command has read from it.
-my ($input_master, $input_terminal, $has_read_terminal);
-# When to look at the command next, what the last look has found, and whether the terminal has an end of file now.
-my ($look_at, $last_calls, $last_switches, $is_offered);
+my ($LOOK_SECONDS, $PATIENT_LOOKS) = (0.5, 40);
+my %WAITING_CALLS = $ARCH eq 'x64'
+  ? (0 => 'read', 19 => 'read', 7 => 'poll', 271 => 'ppoll', 23 => 'select', 270 => 'select', 232 => 'epoll', 281 => 'epoll', 441 => 'epoll', 61 => 'wait', 247 => 'wait')
+  : (63 => 'read', 65 => 'read', 73 => 'ppoll', 72 => 'select', 22 => 'epoll', 441 => 'epoll', 260 => 'wait', 95 => 'wait');
+# When to look at the command next, how often in a row it seemed to wait for input, and whether that is settled.
+my ($look_at, $idle_looks, $has_waited);
 
 sub resize { ioctl $_[0], $TIOCSWINSZ, my $size = pack 'S4', @_[1, 2], 0, 0 }
 
@@ -27,45 +28,57 @@ sub open_terminal {
 
 sub start_terminal {
   ($input_master, $input_terminal) = open_terminal(24, 80);
-  ($look_at, $is_offered, $has_read_terminal) = now() + $LOOK_SECONDS;
+  ($look_at, $idle_looks, $has_waited) = now() + $LOOK_SECONDS;
   return '/proc/self/fd/' . fileno $input_terminal;
 }
 
-# Whether all tasks sleep. A program that only polls for keys, as ffmpeg does, has left the terminal's line mode, and keeps waking.
-sub may_wait_for_terminal {
-  my $switches = '';
-  for my $process ($$ == 1 ? other_processes() : descendants()) {
-    for my $status (map { contents("/proc/$process/task/$_/status") } names("/proc/$process/task")) {
-      return 0 if $status !~ /^State:\s*[SZ]/m;
-      $switches .= join ' ', $status =~ /ctxt_switches:(.*)/g;
+# The descriptors for which a sleeping task waits. A call with a timeout only looks for a key, and ends without one.
+sub awaited_descriptors {
+  my ($pid, $name, @given) = @_;
+  return $given[0] if $name eq 'read';
+  return contents("/proc/$pid/fdinfo/$given[0]") =~ /^tfd:\s*(\d+)/mg if $name eq 'epoll';
+  if ($name eq 'poll' && $given[2] & 0x80000000 || $name eq 'ppoll' && !$given[2]) {
+    return unpack '(i x4)*', read_memory($pid, $given[0], 8 * ($given[1] & 0xff));
+  }
+  return if $name ne 'select' || !$given[1] || $given[4];
+  my $set = read_memory($pid, $given[1], 8);
+  return grep { $_ < $given[0] && vec $set, $_, 1 } 0 .. 63;
+}
+
+# Returns whether a task waits for the terminal while none works, and whether nothing else can wake the command.
+sub waits_for_terminal {
+  my $terminal = readlink '/proc/self/fd/' . fileno $input_terminal;
+  my ($is_waiting, $is_stuck) = (0, 1);
+  for my $pid ($$ == 1 ? other_processes() : descendants()) {
+    for my $task (map { "/proc/$pid/task/$_" } names("/proc/$pid/task")) {
+      my ($state) = contents("$task/status") =~ /^State:\s*(\w)/m;
+      next if $state eq 'Z';
+      my ($number, @given) = split ' ', contents("$task/syscall");
+      my $name = $WAITING_CALLS{$number};
+      # A task also sleeps while the supervisor has its call.
+      return if $state ne 'S' || $number eq 'running' || !$name && $number && $CALLS[$number];
+      my @awaited = map { readlink "/proc/$pid/fd/$_" } awaited_descriptors(0 + $pid, $name, map { hex } @given);
+      $is_waiting ||= grep { $_ eq $terminal } @awaited;
+      $is_stuck &&= $name eq 'wait' || $name ne 'epoll' && @awaited && !grep { $_ ne $terminal && !/^pipe:/ } @awaited;
     }
   }
-  (my $earlier, $last_switches) = ($last_switches, $switches);
-  ioctl $input_terminal, $TCGETS, my $settings = "\0" x 64;
-  return unpack('x12 L', $settings) & $ICANON || $switches eq $earlier;
+  return $is_waiting, $is_stuck;
 }
 
-# Takes back an end of file that the command has not read.
-sub end_offer {
-  my $ready = '';
-  vec($ready, fileno $input_terminal, 1) = 1;
-  $has_read_terminal = 1 unless select $ready, undef, undef, 0;
-  ioctl $input_terminal, $TCFLSH, $TCIFLUSH;
-  $is_offered = 0;
-}
-
-# Nobody can type, so a command that waits gets an end of file. Its read shows that it has waited. Returns the seconds until the next call.
+# Nobody can type, so a command that has waited gets an end of file for each read. Returns the seconds until the next call.
 sub watch_terminal {
-  my $calls = shift;
-  end_offer() if $is_offered;
   my $rest = $look_at - now();
   return $rest if $rest > 0;
-  my $pause = $has_read_terminal ? $OFFER_SECONDS : $LOOK_SECONDS;
-  $look_at = now() + $pause;
-  # Nobody reads what the command writes to the terminal.
-  ioctl $input_master, $TCFLSH, $TCIFLUSH;
-  # A task also sleeps while the supervisor has its call.
-  $is_offered = $calls == $last_calls && may_wait_for_terminal() && syswrite $input_master, "\4";
-  $last_calls = $calls;
-  return $is_offered ? $OFFER_SECONDS : $pause;
+  # Neither end may fill up.
+  ioctl $_, $TCFLSH, $TCIFLUSH for $input_master, $input_terminal;
+  unless ($has_waited) {
+    my ($is_waiting, $is_stuck) = waits_for_terminal();
+    $idle_looks = $is_waiting ? $idle_looks + 1 : 0;
+    # Another task may only pause, and end the command without the one that reads.
+    $has_waited = $is_waiting && $is_stuck || $idle_looks >= $PATIENT_LOOKS;
+  }
+  syswrite $input_master, "\4" if $has_waited;
+  $rest = $has_waited ? $TICK_SECONDS : $LOOK_SECONDS;
+  $look_at = now() + $rest;
+  return $rest;
 }

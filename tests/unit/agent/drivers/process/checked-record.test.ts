@@ -132,12 +132,14 @@ for (const kind of KINDS)
       expect(result).toMatchObject({ ok: true });
     });
 
-    const POLLS_FOR_KEYS =
-      'import select, time, tty; tty.setraw(0); assert not any(select.select([0], [], [], 0)[0] or time.sleep(0.02) for _ in range(80))';
+    const POLLS_FOR_KEYS = 'import select; assert not any(select.select([0], [], [], 0.1)[0] for _ in range(12))';
+    const READS_IN_BACKGROUND =
+      'import os, threading; threading.Thread(target=os.read, args=(0, 1), daemon=True).start(); threading.Event().wait(1.2)';
     it.each([
       ['test -t 0 && test -c /dev/stdin', []],
       [`python3 -c '${POLLS_FOR_KEYS}'`, []],
-      ['cat; read line; test -z "$line"', ['']],
+      [`python3 -c '${READS_IN_BACKGROUND}'`, []],
+      ['cat | wc; read line; test -z "$line"', ['']],
       ['bash -c "read -n 1"', ['']],
       [`python3 -c 'import select, sys; select.select([0], [], []); sys.stdin.read()'`, ['']],
     ])('gets a terminal, and says whether `%s` has waited for it', async (script, expected) => {
