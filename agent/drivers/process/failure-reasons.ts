@@ -11,12 +11,13 @@ import { MAX_BACKGROUND_SECONDS } from './background-work.ts';
 import { architectureLimitIn, causeOf, commandProblem, type HintContext } from './failure-hints.ts';
 import { maskText } from './mask-secrets.ts';
 import { installable, missingLibraryIn, searchedCommandIn, unknownCommandIn } from './missing-programs.ts';
+import { OVERLAY_PROBLEMS } from './overlay-layers.ts';
 import type { ProgramLimits } from './program-limits.ts';
 
 /** Why the driver ended a program, or rejects its result. Only `disk` and `diskLimit` are faults of the machine. */
-export type Cause = 'stopped' | 'time' | 'memory' | 'tasks' | 'scratch' | 'files' | 'output' | 'log' | 'background' | 'disk' | 'diskLimit';
+export type Cause = keyof typeof REASONS;
 
-const REASONS: Record<Cause, (limits: ProgramLimits) => string> = {
+const REASONS = {
   stopped: () => 'stopped',
   time: timeReason,
   memory: memoryReason,
@@ -28,10 +29,11 @@ const REASONS: Record<Cause, (limits: ProgramLimits) => string> = {
   log: ({ logMiB }) => `the program exceeded its log limit of ${logMiB} MiB: print less, or ${raiseAdvice('outputMiB', logMiB)}`,
   background: () =>
     `a background process was still computing or writing ${MAX_BACKGROUND_SECONDS} s after the program had ended: end the script with "wait", or stop that process`,
+  staleFolder: () => OVERLAY_PROBLEMS.staleFolder,
   disk: () => 'the disk of this machine is full',
   diskLimit: () =>
     'its files exceed the disk limit that the user or the pool of this machine has set: reserve the space with resources.diskMiB in a job file',
-};
+} satisfies Record<string, (limits: ProgramLimits) => string>;
 
 /** For each cause: the job's limit to raise, and the field of `ProgramLimits` that holds its value, if that field has another name. */
 const LIMITS: Partial<Record<Cause, readonly [LimitName, 'logMiB'?]>> = {

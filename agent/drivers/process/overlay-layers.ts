@@ -61,10 +61,10 @@ async function setAttributes(layer: Layer, owner: number | undefined): Promise<v
   chmodSync(layer.folder, 0o755);
 }
 
-const USE_COPIES = 'To get copies, add --env GRID_INPUTS=copies';
+const OVERLAY_CAUSE = 'because large inputs are an overlay. To get copies, add --env GRID_INPUTS=copies';
 
-/** For the cases in which an overlay does not behave as a local folder does (decision 0113). */
-export const OVERLAY_WARNINGS = {
-  staleFolder: `warning: a process was in an input folder when the command renamed it, and then saw it as empty, because large inputs are an overlay. ${USE_COPIES}`,
-  interrupted: `warning: a signal may have interrupted a rename or a link, because large inputs are an overlay. ${USE_COPIES}`,
+/** The cases in which an overlay does not behave as a local folder does (decision 0113). */
+export const OVERLAY_PROBLEMS = {
+  staleFolder: `a process was in an input folder when the command renamed it, and would see it as empty, ${OVERLAY_CAUSE}`,
+  interrupted: `a signal may have interrupted a rename or a link, ${OVERLAY_CAUSE}`,
 };

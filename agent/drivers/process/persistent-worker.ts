@@ -20,7 +20,6 @@ import { type LimitWatch, watchLimits } from './watch-limits.ts';
 import { deliverRecord } from './watch-record.ts';
 import { FrameDecoder, type FramePart, WorkerProtocolError } from './worker-frames.ts';
 import { type WorkerReply, type WorkerCause, WorkerShard } from './worker-shard.ts';
-import { OVERLAY_WARNINGS } from './overlay-layers.ts';
 
 /**
  * A command that serves the shards of its job one at a time (docs/reference/workers.md).
@@ -252,7 +251,7 @@ class PersistentWorker implements KeptWorker {
           reading = this.#read();
         },
         observed: (each) => void this.#observed.push(each),
-        onStaleFolder: () => this.#shard?.output.note(OVERLAY_WARNINGS.staleFolder),
+        onStaleFolder: () => this.#end('staleFolder'),
         proxy: this.#proxy(request),
         output: (stream, bytes) => this.#shard?.output.write(stream, bytes),
       });

@@ -26,7 +26,7 @@ import { maskText } from './mask-secrets.ts';
 import { MemoryGuard } from './memory-guard.ts';
 import { isOomVictim, OOM_REASON } from './oom-kills.ts';
 import { lostResults, tmpWarnings } from './outside-results.ts';
-import { OVERLAY_WARNINGS } from './overlay-layers.ts';
+import { OVERLAY_PROBLEMS } from './overlay-layers.ts';
 import { createProgramOutput, type ProgramOutput } from './program-output.ts';
 import type { Repeating } from './repeat.ts';
 import type { BorrowedSandbox, SandboxNeeds } from './sandbox-pool.ts';
@@ -269,7 +269,8 @@ async function supervise(host: DriverHost, borrowed: BorrowedSandbox, needs: San
       outlived: background.outlived,
       observed: (each) => observer.add(each),
       checks: checksOf(borrowed, request),
-      onStaleFolder: () => noteWriterFor(request)(OVERLAY_WARNINGS.staleFolder),
+      // To end a session would lose what its user has in memory.
+      onStaleFolder: () => (session ? noteWriterFor(request)(`warning: ${OVERLAY_PROBLEMS.staleFolder}`) : endFor('staleFolder')),
       proxy: network && createProxy({ ...network, bulk: request.bulk, note: (text) => output.note(text) }),
       output(stream, bytes) {
         shown?.(bytes);
@@ -292,8 +293,8 @@ async function supervise(host: DriverHost, borrowed: BorrowedSandbox, needs: San
     if (hasStarted) cause ??= await scratch.check('ended', output.resultBytes());
     if (end.kind === 'exit' && end.signal === 'SIGXFSZ') cause ??= 'scratch';
     if (end.kind === 'exit' && end.leftovers > 0) cause ??= judgeLeftovers(end.leftovers, background.state(), output);
-    if (tree.files().changes !== undefined && /Interrupted system call|\bEINTR\b/i.test(output.tail('stderr')))
-      noteWriterFor(request)(OVERLAY_WARNINGS.interrupted);
+    if (!isSuccess(end, request) && tree.files().changes !== undefined && /Interrupted system call|\bEINTR\b/i.test(output.tail('stderr')))
+      noteWriterFor(request)(OVERLAY_PROBLEMS.interrupted);
     return {
       end,
       cause,

@@ -89,15 +89,20 @@ describe.runIf(hasFullSandbox).each([
     expect(await outputOf({ run: 'git clone -q repository clone && cat clone/file', process: { layers } })).toBe('text');
   });
 
-  it('are seen whole or not at all by a process beside the one that renames their folder, or the shard is warned', async () => {
-    const { output, stderr } = await run({ run: 'mv many moved & while test -d many; do ls many | wc -l; done; wait', process });
+  it('are seen whole or not at all by a process beside the one that renames their folder, or the shard fails', async () => {
+    const { output, result } = await run({ run: 'mv many moved & while test -d many; do ls many | wc -l; done; wait', process });
     const partial = output?.split('\n').filter((count) => ![0, Object.keys(more).length].includes(Number(count)));
-    expect(stderr.includes('GRID_INPUTS') ? [] : partial).toEqual([]);
+    if (result.ok) expect(partial).toEqual([]);
+    else expect(result.reason).toContain('GRID_INPUTS=copies');
   });
 
   it('are named as a possible cause of an interrupted call only if they are an overlay', async () => {
     const { stdout, stderr } = await run({ run: 'cat /proc/mounts; echo "[Errno 4] Interrupted system call" >&2; false', process });
     expect(stderr.includes('GRID_INPUTS')).toBe(stdout.includes('lowerdir=/corpgrid'));
+  });
+
+  it('are not named as the cause of an interrupted call that a command has recovered from', async () => {
+    expect((await run({ run: 'echo "EINTR, trying again" >&2', process })).stderr).not.toContain('GRID_INPUTS');
   });
 
   it('have their times, also after their folder is renamed', async () => {
@@ -147,9 +152,10 @@ describe.runIf(hasFullSandbox).each([
     expect(await reasonOf({ run: 'for n in 1 2 3 4 5; do head -c 1M /dev/zero >$n; done', limits, process })).toContain('scratch');
   });
 
-  it('give the local result or a warning when a process is in a folder that is renamed', async () => {
-    const { output, stderr } = await run({ run: 'cd other; mv ../other ../moved; cat c; true', process });
-    expect(output === 'three\n').toBe(!stderr.includes('GRID_INPUTS=copies'));
+  it('give the local result or an error when a process is in a folder that is renamed', async () => {
+    const { output, result } = await run({ run: 'cd other; mv ../other ../moved; cat c; true', process });
+    if (result.ok) expect(output).toBe('three\n');
+    else expect(result).toMatchObject({ reason: expect.stringContaining('GRID_INPUTS=copies'), machineFailed: false });
     const advised = { ...process, env: { GRID_INPUTS: 'copies' } };
     expect(await outputOf({ job: 'advised', run: 'cd other; mv ../other ../moved; cat c', process: advised })).toBe('three\n');
   });
