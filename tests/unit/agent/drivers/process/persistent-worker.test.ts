@@ -64,6 +64,14 @@ describe('a persistent worker', () => {
     expect((await shard(`'${text}'`, { limits: { outputMiB: 4 } })).output === text).toBe(true);
   });
 
+  it.runIf(hasFullSandbox)('gives the local result or an error when it renames the input folder that it is in', async () => {
+    const layer = writeLayer(folder, { 'in/a': 'sent' });
+    const entries = layer.entries.map((entry) => (entry.type === 'file' ? { ...entry, size: MAX_COPIED.workerBytes + 1 } : entry));
+    const script = 'chdir "in"; rename "../in", "../moved"; `cat a` . ""';
+    const { output, result } = await shard(script, { process: { layers: [{ ...layer, entries }] } });
+    expect(result.ok ? output : result.reason).toMatch(/^sent$|GRID_INPUTS=copies/);
+  });
+
   it.runIf(hasFullSandbox).each([
     ['/home/ann/study', 0],
     ['/tmp/ann/study', 0],
