@@ -4,7 +4,6 @@ import { UPSTREAM_NOTICE_MS } from '#contract/inference/models.ts';
 import { awaitedUrls } from '#contract/jobs/job-sources.ts';
 import { type JobSpec, needsOf } from '#contract/jobs/job-spec.ts';
 import { SKIPPED } from '#contract/jobs/needs.ts';
-import { fixedTimesWarning } from '#contract/jobs/stale-outputs.ts';
 import { isListed } from '#runtime/errors.ts';
 
 import { checkNeeds, withFailedNeeds, withInputs } from './job-needs.ts';
@@ -107,8 +106,6 @@ export function createJobStart({
     // A repair would reuse the results that it is meant to replace.
     const mayReuse = job.row.spec.cache === true && job.row.spec.repairOf === undefined;
     if (mayReuse && job.row.spec.reusedShards === undefined && !(await reuseResults())) return reload();
-    const fixedTimes = fixedTimesWarning(job.row.spec);
-    if (fixedTimes !== null) job.warn('times', fixedTimes);
     await beforeStart();
     await job.move(['queued'], 'running');
   }

@@ -150,7 +150,7 @@ function tooLarge(entries: readonly OutputEntry[], collection: Collection): BadO
 }
 
 /** The files are not read yet, because a sparse file can claim any size. */
-async function describe(found: readonly Found[], { workdir, movable, warn }: Collection, refuse: Refuse): Promise<OutputEntry[]> {
+async function describe(found: readonly Found[], { workdir, movable }: Collection, refuse: Refuse): Promise<OutputEntry[]> {
   const files = found.filter((entry) => entry.type === 'file');
   const byLocation = Map.groupBy(files, ({ location }) => location);
   async function describeOne({ path: name, location, stats, input }: FoundFile): Promise<OutputEntry> {
@@ -169,11 +169,6 @@ async function describe(found: readonly Found[], { workdir, movable, warn }: Col
     } catch (error) {
       refuseUnread(file.path, error, refuse);
     }
-  }
-  const unchanged = files.flatMap(({ path: name, isUntouched }) => (isUntouched === true ? quoted(name) : []));
-  if (unchanged.length > 0) {
-    const text = `the uploaded ${unchanged.join(', ')} came back unchanged, because the command did not write to it. Only the first such shard is named`;
-    warn?.({ code: 'unchanged', text });
   }
   return entries;
 }

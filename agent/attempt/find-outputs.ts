@@ -51,8 +51,6 @@ export interface FoundFile {
   readonly stats: Stats;
   /** The input that it replaces. */
   readonly input?: FileEntry | undefined;
-  /** It is still that input, but a pattern without wildcards names it. */
-  readonly isUntouched?: boolean;
 }
 
 export type Found = FoundFile | Exclude<ResultEntry, FileEntry>;
@@ -249,10 +247,9 @@ class OutputFinder {
     const stats = lstatSync(location);
     if (this.#search.captured !== undefined && isStandIn(stats)) return;
     const input = replaced?.type === 'file' ? replaced : undefined;
-    const isUntouched = input !== undefined && (await this.#isUntouched(input, location, stats));
-    if (isUntouched && !this.#literals.has(name)) return;
+    if (input !== undefined && !this.#literals.has(name) && (await this.#isUntouched(input, location, stats))) return;
     this.#missing.delete(name);
-    this.#found.set(name, { type: 'file', path: name, location, stats, input, isUntouched });
+    this.#found.set(name, { type: 'file', path: name, location, stats, input });
   }
 
   #addDeletedIn(folder: Place, inputs: InputFolder, present: ReadonlySet<string>): void {

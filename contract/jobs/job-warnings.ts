@@ -16,7 +16,7 @@ export type WarningCode =
   | 'sandbox'
   | 'shared-prefix'
   | 'system'
-  | 'times'
+  | 'unchanged'
   | 'unchecked'
   | 'unreliable';
 

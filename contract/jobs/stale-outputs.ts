@@ -26,17 +26,11 @@ function causeOf({ fileTimes, received }: Pick<JobSpec, 'fileTimes' | 'received'
  */
 export function equalTimesWarning(spec: JobSpec): string | null {
   const hasFiles = spec.bundles !== undefined || ('table' in spec.shards && spec.shards.table.placeFiles === true);
+  const receivesEqual = spec.received !== undefined && spec.received.times === undefined;
   const command = [spec.run ?? []].flat().join(' ');
   const tool = BUILD_TOOL.exec(command)?.[1];
-  if (spec.fileTimes !== undefined || !hasFiles || tool === undefined || REBUILDS.test(command)) return null;
+  if (spec.fileTimes !== undefined || !(hasFiles || receivesEqual) || tool === undefined || REBUILDS.test(command)) return null;
   return `${causeOf({})}, so ${tool} takes any uploaded target for up to date. If there is one, remove it or force the rebuild (make -B)`;
-}
-
-/** A warning for files from buckets and earlier jobs that lack their real times. */
-export function fixedTimesWarning({ received, worker, open }: JobSpec): string | null {
-  if (received === undefined || received.times !== undefined) return null;
-  const why = (worker ?? open) ? 'it uses workers or is open' : 'it repeats a job that had none';
-  return `the files that this job receives have a fixed modification time, because ${why}: select them by name, not by time`;
 }
 
 /** Takes the files that a shard delivered, and returns a warning or null. */

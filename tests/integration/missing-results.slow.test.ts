@@ -20,14 +20,6 @@ beforeAll(async () => {
 });
 afterAll(() => endWithoutLeak(grid));
 
-it('names an old output, but not one that was written again with the same bytes', async () => {
-  const { corpgrid } = await userFolder(grid, { 'report.pdf': 'old' });
-  const run = (script: string) => corpgrid('run', '--output', 'report.pdf', '--', 'sh', '-c', script);
-  const { code, stderr } = await run('true');
-  expect([code, stderr]).toEqual([0, expect.stringContaining('"report.pdf" came back unchanged')]);
-  expect((await run('printf old > report.pdf')).stderr).not.toContain('warning');
-});
-
 it('names the input and the stderr of a shard that wrote nothing', async () => {
   const { corpgrid } = await userFolder(grid, { 'a.txt': 'good', 'b.txt': 'bad' });
   const script = 'grep -q good {file} && cp {file} {stem}.pdf || echo cannot load >&2';

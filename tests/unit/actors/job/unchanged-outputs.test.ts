@@ -31,3 +31,10 @@ it.each([
   const exact = await unchangedOutputWarning({ store: store as never, objects }, { id: 'job', spec } as JobRow);
   expect(exact ?? equalTimesWarning(spec)).toContain(warning);
 });
+
+it.each([
+  ['make', expect.stringContaining('so make takes any uploaded target for up to date')],
+  ['python3 serve.py', null],
+])('warns of received files without times only if %s is a build tool', (run, warning) => {
+  expect(equalTimesWarning({ run, shards: { count: 1 }, received: { sources: [] } } as unknown as JobSpec)).toEqual(warning);
+});

@@ -129,6 +129,11 @@ describe.each([
     expect(await changesOf(script, ['.', 'tagged'])).toEqual({ new: '', 'tagged/app': '' });
   });
 
+  it.runIf(runs)('include a named output that was up to date, without a warning', async () => {
+    const { notes, bytes } = await attempt('true', ['a.txt']);
+    expect([notes, bytes && (await readChanges(bytes))]).toEqual([[], { 'a.txt': 'abc' }]);
+  });
+
   it.runIf(runs)('do not depend on the umask of the agent', async () => {
     const umask = process.umask(0o077);
     onTestFinished(() => void process.umask(umask));
