@@ -65,7 +65,7 @@ export async function readJobFile(source: TextSource, { verbatimFields, ifEmpty 
       const { value: parsed, source: written = '' } = node;
       if (node.type === 'PLAIN' && /^[“”„‘’]/.test(written)) {
         const { line } = lineCounter.linePos(node.range?.[0] ?? 0);
-        source.warn(`line ${line} of ${source.name} has typographic quotes, which are part of the value; YAML quotes are " and '`);
+        throw lineError(source.name, line, 'has typographic quotes', `write " or ' instead, or around them if they belong to the value`);
       }
       const keepsSpelling = (typeof parsed === 'number' || typeof parsed === 'boolean') && String(parsed) === written;
       if (key !== 'key' && typeof parsed !== 'string' && !keepsSpelling) node.value = written;

@@ -70,6 +70,7 @@ describe('a job file', () => {
     [/^line 4 of .*job\.yaml is not valid YAML or JSON: Tabs/, `${HEAD}shards:\n\tcount: 1`],
     [/^line 4 of .* has the alias \*\.png without an anchor/, `${HEAD}run: date\noutputs: *.png`],
     [/^line 3 of .* has a no-break space/, `${HEAD}run:\u00a0date\nworkdir: false`],
+    [/^line 3 of .* has typographic quotes/, `${HEAD}run: [echo, “a b”]`],
     [/is a Markdown code block$/, `\`\`\`yaml\n${HEAD}run: date\n\`\`\`\n`],
     [/^expected 1 without quotes$/, 'version: "1"\nname: a\nrun: date'],
     [/job\.yaml is empty$/, '# nothing\n'],
@@ -77,8 +78,9 @@ describe('a job file', () => {
     expect((await refusalOf(pack(text))).message).toMatch(message);
   });
 
-  it('gets a warning for typographic quotes', async () => {
-    expect((await pack(`${HEAD}run: [echo, “a b”]`)).warnings).toEqual([expect.stringMatching(/^line 3 of .* has typographic quotes/)]);
+  it('keeps typographic quotes inside a value', async () => {
+    const { spec, warnings } = await pack(`${HEAD}run: [echo, '“a b”', it’s]`);
+    expect([spec.run, warnings]).toEqual([['echo', '“a b”', 'it’s'], []]);
   });
 
   it('keeps braces that are no placeholder', async () => {
