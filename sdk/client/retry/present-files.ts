@@ -13,6 +13,7 @@ import { rootOf } from '#runtime/files/file-set.ts';
 import { parentsOf } from '#runtime/files/relative-path.ts';
 
 import type { GridClient } from '../grid-client.ts';
+import { recallOrigin } from '../missed/job-misses.ts';
 import { listed } from '../pack/amounts.ts';
 import { packFileTable } from '../pack/file-shards.ts';
 import { findEach, withRealParent } from '../pack/find-inputs.ts';
@@ -34,7 +35,7 @@ import { appliedOf } from '../sessions/applied-record.ts';
  * Packs the files of an earlier job again, as they are now. The grid knows the path of each file in a shard's working directory, and that
  * is its path below the folder from which the job was submitted. So this needs no record of the submission, and works on any machine.
  * An input from outside the folder has only its base name there, so a local namesake can be mistaken for it. Where the job's listing shows
- * that, the input stays as submitted. Otherwise a warning names each replacement.
+ * that, the input stays as submitted. Otherwise a warning names each replacement, unless the job's origin rules that out.
  */
 
 export interface Place extends PackOptions {
@@ -81,6 +82,8 @@ export async function packPresentFiles(client: GridClient, job: JobSummary, file
   const presentInputs = [...inputs].filter(
     ([bundle, name]) => name !== '' && isHere(name) && !workdirPaths.has(name) && hasMost(filesOf(bundle), isHere),
   );
+  const origin = recallOrigin(job.id);
+  const given = origin?.moved.length === 0 ? origin.inputs : undefined;
   const rows = await fileRowsOf(client, job.id, files.table);
   // An input that `--apply` has changed is the output of its shard, which must not run on it again.
   const applied = pathsOf(appliedOf(job.id)?.paths ?? []);
@@ -104,7 +107,7 @@ export async function packPresentFiles(client: GridClient, job: JobSummary, file
     const matches = await findEach(packing, presentShards);
     const work = {
       workdir: place.workdir ?? defaultWorkdir(workdir, place, unnamed.length > 0),
-      inputs: presentInputs.map(([, name]) => name),
+      inputs: presentInputs.map(([, name]) => [...parentsOf(name), name].findLast((each) => given?.includes(each)) ?? name),
     };
     const file = JobFile.parse({ version: 1, name: 'retry', run: files.run ?? 'true', outputs: files.outputs, workdir: work.workdir });
     const items = await listShardFolders(packing, matches);
@@ -127,8 +130,10 @@ export async function packPresentFiles(client: GridClient, job: JobSummary, file
     const entries = bundles.map((bundle) => bundle.entries);
     const hasOtherTable = writer.isChanged;
     const changed = presentInputs.filter(([bundle]) => !isDeepStrictEqual(replaced.get(bundle)?.entries, bundle.entries));
-    warnOfReplaced(packing, [...changed.map(([, name]) => `the input ${name}`), ...(hasOtherTable ? [SHARD_FILES] : [])]);
-    warnOfUnsent(packing, work.inputs, pathsOf([...entries.flat().map((entry) => entry.path), ...shardFiles, ...keptFiles]));
+    if (given === undefined)
+      warnOfReplaced(packing, [...changed.map(([, name]) => `the input ${name}`), ...(hasOtherTable ? [SHARD_FILES] : [])]);
+    const guessed = work.inputs.filter((name) => given?.includes(name) !== true);
+    warnOfUnsent(packing, guessed, pathsOf([...entries.flat().map((entry) => entry.path), ...shardFiles, ...keptFiles]));
     const why = (names: readonly string[]): string =>
       names.every(isHere) ? 'this folder has other files under that name' : 'not in this folder';
     return {

@@ -9,6 +9,7 @@ import { readJobFiles } from '#actors/job/views/job-files.ts';
 import type { RetryChanges } from '#contract/api/retry.ts';
 import type { ObjectReader } from '#runtime/objects/objects.ts';
 import type { GridClient } from '#sdk/client/grid-client.ts';
+import { rememberOrigin } from '#sdk/client/missed/job-misses.ts';
 import type { PackedJob } from '#sdk/client/pack-job.ts';
 import { retryJob } from '#sdk/client/retry/retry-job.ts';
 import { folderWith, packIn, rowsOf } from '#tests/support/packed-jobs.ts';
@@ -116,5 +117,18 @@ describe('retryJob', () => {
     const { notes } = await retry(true, { 'lib/a.py': 'new', 'lib/b.py': '' });
     expect(notes).toContain('replace the input lib/a.py; if you submitted them from outside');
     expect(notes).toContain('not sent: lib/b.py;');
+  });
+
+  it.each([
+    ['lib', true],
+    ['lib/a.py', false],
+  ])('sends the input %s as it was given, without a warning, where the job was submitted', async (input, sendsNew) => {
+    const folder = await folderWith({ 'lib/a.py': 'old' });
+    const packed = await packIn(folder, { run: 'true', inputs: [input], workdir: false });
+    rememberOrigin(packed.id, packed.origin);
+    const { notes } = await (await failed(folder, packed))(true, { 'lib/a.py': 'new', 'lib/b.py': '' });
+    expect(notes).toContain('lib/a.py changed');
+    expect(notes).not.toContain('submit a new job');
+    expect(notes.includes('lib/b.py')).toBe(sendsNew);
   });
 });
