@@ -1,10 +1,9 @@
-import path from 'node:path';
-
 import type { LeftFiles } from '#agent/drivers/driver.ts';
 import { below, splitCaptured } from '#agent/drivers/process/captured-layers.ts';
 import { type Capture, OUTER_OUTPUTS } from '#contract/environments/capture.ts';
 
 import type { Search } from './find-outputs.ts';
+import { LinkEnds } from './link-ends.ts';
 
 /**
  * The searches for the outputs of a command with a local view: in its working directory, and in the folder `outside` with its other writes. `prefix`
@@ -24,19 +23,16 @@ export function capturedSearches(
   const outer = (capture.hasOuterOutputs && search.patterns?.filter((pattern) => pattern.startsWith(prefix))) || [];
   const { linked } = search;
   const inWork = linked ? [...work.filter(({ isOwn }) => !isOwn), links, below(linked.layer, capture.workdir.slice(1))] : [...work, links];
-  const toRoot = path.relative(search.workdir, outside ?? '');
-  const ofRoot = layers.concat(linked?.layer ?? []);
-  const nameOf = (location: string): string =>
-    location.startsWith(`${capture.workdir}/`) ? location.slice(capture.workdir.length + 1) : toRoot + location;
-  const targets = new Map(linked?.outerTargets.entries().map(([link, target]) => [nameOf(link), nameOf(target)]));
+  const ends = linked && outside ? new LinkEnds(linked, layers, { workdir: search.workdir, outside, seenAs: capture.workdir }) : undefined;
   const inner: Search = {
     ...search,
     layers: inWork,
     patterns: search.patterns?.filter((pattern) => !outer.includes(pattern)),
-    captured: { hidden: [...standIns, ...layers], outer: linked && { root: toRoot, layers: ofRoot, targets } },
+    captured: { hidden: [...standIns, ...layers], ends },
   };
   if (outside === undefined || outer.length === 0) return [{ search: inner, prefix: '' }];
   const patterns = outer.map((pattern) => pattern.slice(prefix.length));
+  const ofRoot = layers.concat(linked?.layer ?? []);
   // An input that is missing in `outside` has only not been written to.
   const beside: Search = { workdir: outside, seenAs: [''], layers: ofRoot, patterns, captured: { isOutside: true, hidden: ofRoot } };
   return [

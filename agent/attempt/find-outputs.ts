@@ -1,5 +1,5 @@
 import { isUtf8 } from 'node:buffer';
-import { type Dirent, lstatSync, readdirSync, readlinkSync, realpathSync, type Stats } from 'node:fs';
+import { type Dirent, lstatSync, readdirSync, readlinkSync, type Stats } from 'node:fs';
 import { readdir } from 'node:fs/promises';
 import path from 'node:path';
 
@@ -8,7 +8,6 @@ import { CACHE_TAGS } from '#agent/drivers/process/working-directory.ts';
 import { isStandIn, type TreeFiles } from '#agent/sandbox/process-tree.ts';
 import { STAND_INS } from '#contract/environments/capture.ts';
 import { PROJECT_FOLDER } from '#contract/environments/built-environment.ts';
-import { ifPossible } from '#runtime/errors.ts';
 import { type FileEntry, modeOf, type ResultEntry, withMode } from '#runtime/files/file-entry.ts';
 import { MAX_FILE_SET_ENTRIES } from '#runtime/files/file-set.ts';
 import { escapeGlob, globMatcher, literalOf, literalStartOf } from '#runtime/files/glob.ts';
@@ -16,6 +15,7 @@ import { linkProblem, parentsOf } from '#runtime/files/relative-path.ts';
 import { shareEventLoop } from '#runtime/files/small-files.ts';
 
 import { InputFolder, type InputLeaf, untouchedTest } from './input-tree.ts';
+import type { LinkEnd, LinkEnds } from './link-ends.ts';
 import { resolveLink } from './resolve-link.ts';
 
 /** Finds what a program has created, changed or deleted in its working directory. Output patterns narrow that. */
@@ -39,17 +39,8 @@ export interface Search extends Pick<TreeFiles, 'workdir' | 'seenAs' | 'changes'
     readonly isOutside?: true;
     /** Those of `layers` that the sandbox need not have shown. */
     readonly hidden: readonly Layer[];
-    readonly outer?: OuterInputs | undefined;
+    readonly ends?: LinkEnds | undefined;
   };
-}
-
-/** The shard's own links that lead out of the working directory. Each stands for what it leads to. Paths start at `Search.workdir`. */
-interface OuterInputs {
-  /** The folder that stands for the sandbox's root, and what that started with. */
-  readonly root: string;
-  readonly layers: readonly Layer[];
-  /** The end of each link. */
-  readonly targets: ReadonlyMap<string, string>;
 }
 
 export interface FoundFile {
@@ -146,6 +137,8 @@ class OutputFinder {
   readonly #caches: string[] = [];
   readonly #found = new Map<string, Found>();
   readonly #links: { readonly place: Place; readonly target: string }[] = [];
+  /** Links may form a cycle. */
+  readonly #visitedEnds = new Set<string>();
   /** Many links to one folder must not multiply the work. */
   #entriesBelowLinks = 0;
 
@@ -274,25 +267,23 @@ class OutputFinder {
   async #visitLink(place: Place, input: Input): Promise<void> {
     const { name, real } = place;
     const isNamed = this.#named.has(name);
-    const { outer } = this.#search.captured ?? {};
-    const end = outer?.targets.get(real);
-    if (!isWanted(place) && !isNamed && end === undefined) return;
+    const ends = this.#search.captured?.ends;
+    if (!isWanted(place) && !isNamed && ends?.leadsOut(real) !== true) return;
     const bytes = readlinkSync(path.join(this.#search.workdir, real), 'buffer');
     const target = bytes.toString().replaceAll(path.sep, '/');
     const isInput = input?.type === 'link' && input.target === target;
-    if (isInput && outer && end) return this.#visitOuter({ ...place, real: end }, outer);
+    const end = isInput ? ends?.endOf(real, target) : undefined;
+    // What the command has changed behind its own link returns under the link's path, unless it returns under its own.
+    if (end && (ends?.leadsOut(real) || (place.isMatched && !isNamed && !this.#isTakenWhole(end.real)))) return this.#visitEnd(place, end);
     if (isInput && (!isNamed || target === STAND_INS)) return;
     if (isUtf8(bytes)) this.#links.push({ place, target });
     else this.#refuse(name, 'is a symbolic link to a name that is not UTF-8', 'remove it');
   }
 
-  /** The command may have removed the target, or put a link on the way to it. */
-  async #visitOuter(place: Place, { root, layers }: OuterInputs): Promise<void> {
-    const location = path.join(this.#search.workdir, place.real);
-    if (ifPossible(() => realpathSync(location)) !== location) return;
-    const { dir, base } = path.parse(place.real.slice(root.length + 1));
-    const input = InputFolder.rootOf(layers).at(dir)?.get(base);
-    return this.#visitEntry(place, lstatSync(location), input);
+  async #visitEnd(place: Place, { real, input }: LinkEnd): Promise<void> {
+    if (input.type === 'folder' && this.#visitedEnds.has(real)) return;
+    this.#visitedEnds.add(real);
+    return this.#visitEntry({ ...place, real }, lstatSync(path.join(this.#search.workdir, real)), input);
   }
 
   /** A link stays one, unless patterns have left out its target. It then stands for what it leads to. */
@@ -309,7 +300,12 @@ class OutputFinder {
     if (resolved.kind === 'none') {
       // Without patterns, the link through which it leaves is an input, or is refused itself.
       if (isPortable && (resolved.isMissing || patterns === undefined) && !this.#literals.has(name)) return this.#keepLink(place, target);
-      if (isWanted(place)) this.#refuse(name, `is a symbolic link that ${resolved.problem}`, 'remove it, or copy the contents instead');
+      if (!isWanted(place)) return;
+      // The command has moved or staged one of its own files.
+      const end = captured?.ends?.endOf(real, written);
+      if (end?.input.type === 'file')
+        return this.#visitEntry({ ...place, real: end.real }, lstatSync(path.join(workdir, end.real)), undefined);
+      this.#refuse(name, `is a symbolic link that ${resolved.problem}`, 'remove it, or copy the contents instead');
     } else if (patterns === undefined || (isAbove && !this.#named.has(name))) this.#keepLink(place, target);
     else if (isWanted(place) && !isOnWay && returned.has(resolved.name) && this.#isTakenWhole(resolved.name)) {
       const isNextReturned = returned.has(path.posix.join(path.posix.dirname(name), target).replace(/\/$/, ''));

@@ -126,9 +126,19 @@ export interface PreparedAttempt {
 /** An installed environment. Its folder is never reused for another tree. */
 export type Environment = EnvironmentTree & Description & { readonly snapshot?: FileSnapshot };
 
+/** A shard's own files at their real paths, with the links that lead to them. */
+export interface OwnLinks {
+  /** The files, links and folders, from the root. It describes them, and is no folder on the disk. */
+  readonly layer: Layer;
+  /** By the path of each link that leads out of the working directory: where it ends. What a command writes there is its output. */
+  readonly outerTargets: ReadonlyMap<string, string>;
+  /** The real path of an absolute one. */
+  readonly realOf: (location: string) => string | undefined;
+}
+
 export interface LeftFiles extends TreeFiles {
-  /** Present if the sandbox has created the `links` of the process. Paths start at the root. */
-  readonly linked?: { readonly layer: Layer; readonly outerTargets: ReadonlyMap<string, string> } | undefined;
+  /** Present if the sandbox has created the `links` of the process. */
+  readonly linked?: OwnLinks | undefined;
 }
 
 export interface PreparedProcess {

@@ -95,6 +95,50 @@ it('returns the links and deletions in a linked folder, and fails for what no li
   expect([lost.code, lost.stderr]).toEqual([1, expect.stringContaining('raw/copy outside the working directory')]);
 });
 
+it('an edit behind a link of the project returns with a pattern for the link', async () => {
+  const { shell } = await project(LAYOUTS['links to files of the project']);
+  const run = await shell("corpgrid run --output 'data/*' --each 'data/*.csv' -- sh -c 'echo more >> {file}'; cat results/data/*");
+  expect(run, run.stderr).toMatchObject({ code: 0, stdout: '1\nmore\n2\nmore\n', warnings: [] });
+});
+
+it('a link that the command has moved returns as a copy of its file', async () => {
+  const { shell } = await project(LAYOUTS['links to files elsewhere']);
+  const run = await shell("corpgrid run --each 'data/*.csv' -- sh -c 'mkdir done; mv {file} done/'; cat results/done/*");
+  expect(run, run.stderr).toMatchObject({ code: 0, stdout: '1\n2\n', warnings: [] });
+});
+
+it('a link that matches outside the project leads to its file', async () => {
+  const { compared } = await project('mkdir ../in; ln -s $FAR/raw/a.csv ../in/first; ln -s ../../$(basename ~)/in/first ../in/second');
+  await compared('realpath $0; cat $0', '', '../in/*');
+});
+
+it('a repair sends the shared folder to which a link in each shard’s folder leads', async () => {
+  const { compared } = await project('for n in $(seq 12); do mkdir -p work/$n; touch work/$n/own; ln -s $FAR/raw work/$n/shared; done');
+  await compared('readlink $0/shared; cat $0/shared/a.csv', '', 'work/*/');
+});
+
+it('a retry with the present files keeps the links', async () => {
+  const { shell } = await project(`${LAYOUTS['links to files elsewhere']}; echo exit 1 > step.sh`);
+  const [job] = (await shell("corpgrid run --each 'data/*.csv' -- sh step.sh {file}")).jobs;
+  const retry = await shell(`echo 'realpath $1' > step.sh; corpgrid retry ${job} --failed --update`);
+  expect(retry, retry.stderr).toMatchObject({ code: 0, stdout: (await shell('realpath data/*')).stdout });
+});
+
+it('--each has a shard for a link among the files of --from', async () => {
+  const { shell } = await capturedHome({}, grid);
+  const [job] = (await shell("corpgrid run -- sh -c 'mkdir o; echo 1 > o/a.txt; ln -s a.txt o/b.txt'")).jobs;
+  const run = await shell(`corpgrid run --from ${job} --each 'o/*.txt' -- wc -c {file}`);
+  expect(run, run.stderr).toMatchObject({ code: 0, stdout: '2 o/a.txt\n2 o/b.txt\n' });
+});
+
+it('a pattern enters linked folders, and refuses a broken link until it is excluded', async () => {
+  const { shell, compared } = await project('mkdir s1; echo 0 > s1/a.csv; ln -s $FAR/raw s2');
+  await compared('realpath $0; cat $0', '', 's*/a.csv');
+  const broken = await shell("mkdir s3; ln -s gone s3/a.csv; corpgrid run --each 's*/a.csv' -- cat {file}");
+  expect([broken.code, broken.stderr]).toEqual([2, expect.stringContaining('s3/a.csv is a link whose target does not exist')]);
+  expect(await shell("corpgrid run --exclude s3/a.csv --each 's*/a.csv' -- cat {file}")).toMatchObject({ code: 0, stdout: '0\n1\n' });
+});
+
 it('a file behind a linked home folder arrives as a copy', async () => {
   const { shell } = await project('cp -r $FAR/raw ..; ln -s ana ../../alias; ln -s $(dirname ~)/alias/raw data');
   const run = await shell("HOME=$(dirname ~)/alias corpgrid run --each 'data/*.csv' -- cat {file}");
@@ -147,7 +191,8 @@ describe('at a terminal', () => {
   it.for([
     `node -e 'setInterval(() => {}, 100).unref(); process.stdin.resume()'`,
     `sh -c '(while sleep 0.2; do :; done) & read line; kill $!'`,
-  ])('`%s` ends although one of its tasks keeps waking', async (command) => {
+    `sh -c 'until read answer; do :; done'`,
+  ])('`%s` ends although it keeps waking or asking', async (command) => {
     const { shell } = await capturedHome({}, grid);
     expect(await shell(typed(`corpgrid run -- ${command}`))).toMatchObject({ code: 1, miss: expect.stringContaining('your terminal') });
   });

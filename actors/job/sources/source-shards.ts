@@ -1,3 +1,4 @@
+import { followLinks } from '#contract/data/input-links.ts';
 import { sizeText } from '#contract/data/size-text.ts';
 import { MAX_PACKS, MAX_ROW_BYTES, MAX_TABLE_BYTES, type ShardTable, type TableRow } from '#contract/jobs/shard-table.ts';
 import { combinedRows, productProblem, type SourceFactor } from '#contract/jobs/spec/shard-product.ts';
@@ -29,11 +30,22 @@ export function matchSources(files: readonly (PlacedFile & Partial<SourceFile>)[
   for (const file of files) {
     for (const parent of parentsOf(file.path)) (folders.get(parent) ?? folders.set(parent, []).get(parent))?.push(file);
   }
+  const byPath = new Map(files.map((file) => [`/${file.path}`, file]));
+  function targetOf(step: string): string | undefined {
+    const { entry } = byPath.get(step) ?? {};
+    return entry?.type === 'link' ? entry.target : undefined;
+  }
+  /** As in a shell, a link to a file stands for that file. */
+  function regularFileAt({ path, folderModes }: PlacedFile & Partial<SourceFile>): typeof files {
+    const real = byPath.get(followLinks(`/${path}`, targetOf) ?? '');
+    if (real?.entry.type !== 'file') return [];
+    return [real.path === path ? real : { ...real, path, entry: { ...real.entry, path }, folderModes: folderModes ?? [] }];
+  }
   const items = new Map<string, SourceItem>();
   for (const pattern of patterns) {
     const matches = globMatcher([pattern]);
     const ofFolders = [...folders].flatMap(([path, below]) => (matches(path) ? { path, isFolder: true, files: withFolders(below) } : []));
-    const matching = files.filter(({ path, entry }) => entry.type === 'file' && matches(path));
+    const matching = files.flatMap((file) => (matches(file.path) ? regularFileAt(file) : []));
     // A pattern such as `*` makes one shard for each stdout, whatever files those commands have also left.
     const isForStdout = matching.some(({ output }) => output?.kind === 'stdout');
     const ofFiles = matching

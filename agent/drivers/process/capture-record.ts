@@ -66,7 +66,7 @@ export function checksOf(borrowed: BorrowedSandbox, { process }: PreparedAttempt
   const parents = new Set(own.flatMap((entry) => parentsOf(entry.path)));
   const leaves = own.flatMap((entry) => (parents.has(entry.path) ? [] : `/${entry.path}`));
   const top = stepsOf(leaves[0] ?? '').findLast((step) => leaves.every((leaf) => restIn(step, leaf) !== undefined));
-  const ownPath = top === undefined ? '' : (borrowed.linked?.realOf(top) ?? work + top);
+  const ownPath = top === undefined ? '' : (borrowed.linked?.realOf(work + top) ?? work + top);
   return {
     usesSystem: view.scope !== undefined,
     home,

@@ -5,7 +5,7 @@ import { followLinks, type InputLinks } from '#contract/data/input-links.ts';
 import type { Entry } from '#runtime/files/file-entry.ts';
 import { parentsOf, pathProblem } from '#runtime/files/relative-path.ts';
 
-import type { Layer } from '../driver.ts';
+import type { OwnLinks } from '../driver.ts';
 import type { CapturedLayers } from './captured-layers.ts';
 import type { BorrowedSandbox } from './sandbox-pool.ts';
 import { planLayers, type WorkPlan } from './working-directory.ts';
@@ -15,31 +15,25 @@ import { planLayers, type WorkPlan } from './working-directory.ts';
  * the working directory (decision 0113).
  */
 
-export interface LinkedInputs {
-  /** The files, links and folders, from the root. It describes them, and is no folder on the disk. */
-  readonly layer: Layer;
-  /** The same entries as a sandbox creates them, by their paths from the working directory. */
+export interface LinkedInputs extends OwnLinks {
+  /** The entries of `layer` as a sandbox creates them, by their paths from the working directory. */
   readonly plan: WorkPlan;
   /** The entries of the root itself, which a sandbox must have from its start. */
   readonly tops: readonly WorkEntry[];
   /** The deeper folders outside the working directory, from the root. */
   readonly outerFolders: readonly WorkEntry[];
-  /** By the path of each link that leads out of the working directory: where it ends. What a command writes there is its output. */
-  readonly outerTargets: ReadonlyMap<string, string>;
-  /** The real path of a name in the working directory. */
-  realOf(name: string): string | undefined;
 }
 
 const isWithin = (folder: string, location: string): boolean => `${location}/`.startsWith(path.join(folder, '/'));
 
-/** Undefined if the links do not lead to these files, or if a link or its end is a folder that the sandbox has for itself. */
+/** Undefined if there are no links, or if a link or its end is a folder that the sandbox has for itself. */
 export function planLinkedInputs({ work, view: { workdir, home } }: CapturedLayers, given: InputLinks): LinkedInputs | undefined {
   const own = work.findLast(({ isOwn }) => isOwn);
   const targets = new Map(given);
   const entries = new Map<string, Entry>();
   const sources = new Map<string, string>();
   const outerTargets = new Map<string, string>();
-  const realOf = (name: string): string | undefined => followLinks(`${workdir}/${name}`, (step) => targets.get(step));
+  const realOf = (location: string): string | undefined => followLinks(location, (step) => targets.get(step));
   function pass(step: string): string | undefined {
     const target = targets.get(step);
     const name = step.slice(1);
@@ -50,14 +44,16 @@ export function planLinkedInputs({ work, view: { workdir, home } }: CapturedLaye
     const real = followLinks(`${workdir}/${entry.path}`, pass)?.slice(1) ?? '';
     entries.set(real, { ...entry, path: real });
   }
+  // Those that lead to none of its files, as to a shared folder. What a command needs there is a miss.
+  for (const link of targets.keys()) pass(path.join(followLinks(path.dirname(link), pass) ?? '', path.basename(link)));
   for (const name of new Set(own?.entries.flatMap((entry) => parentsOf(`${entry.path}/`)))) {
-    const link = path.join(realOf(path.dirname(name)) ?? '', path.basename(name));
-    const real = realOf(name) ?? '/';
+    const link = path.join(realOf(path.join(workdir, name, '..')) ?? '', path.basename(name));
+    const real = realOf(link) ?? '/';
     sources.set(link.slice(1), name).set(real.slice(1), name);
     if (targets.has(link) && !isWithin(workdir, real)) outerTargets.set(link, real);
   }
   const isShared = (real: string): boolean => [workdir, home, '/tmp'].some((folder) => isWithin(real, folder));
-  const links = [...targets.keys()].filter((link) => entries.has(link.slice(1)));
+  const links = [...targets.keys()];
   if (!own || links.length === 0 || [...links, ...outerTargets.values()].some(isShared) || entries.keys().some((name) => pathProblem(name)))
     return undefined;
 

@@ -3,12 +3,14 @@
 my ($O_RDWR, $O_NOCTTY, $IUTF8, $TCIFLUSH) = (2, 0x100, 0x4000, 0);
 my ($TCGETS, $TCSETS, $TCFLSH, $TIOCSCTTY, $TIOCSWINSZ) = (0x5401, 0x5402, 0x540b, 0x540e, 0x5414);
 my ($TIOCGPTN, $TIOCSPTLCK) = (0x80045430, 0x40045431);
-my ($LOOK_SECONDS, $PATIENT_LOOKS) = (0.5, 40);
+my ($LOOK_SECONDS, $PATIENT_LOOKS, $MAX_READS) = (0.5, 40, 30);
 my %WAITING_CALLS = $ARCH eq 'x64'
   ? (0 => 'read', 19 => 'read', 7 => 'poll', 271 => 'ppoll', 23 => 'select', 270 => 'select', 232 => 'epoll', 281 => 'epoll', 441 => 'epoll', 61 => 'wait', 247 => 'wait')
   : (63 => 'read', 65 => 'read', 73 => 'ppoll', 72 => 'select', 22 => 'epoll', 441 => 'epoll', 260 => 'wait', 95 => 'wait');
 # When to look at the command next, how often in a row it seemed to wait for input, and whether that is settled.
 my ($look_at, $idle_looks, $has_waited);
+# How many ends of file the command has got.
+my $reads;
 
 sub resize { ioctl $_[0], $TIOCSWINSZ, my $size = pack 'S4', @_[1, 2], 0, 0 }
 
@@ -28,9 +30,11 @@ sub open_terminal {
 
 sub start_terminal {
   ($input_master, $input_terminal) = open_terminal(24, 80);
-  ($look_at, $idle_looks, $has_waited) = now() + $LOOK_SECONDS;
+  ($look_at, $idle_looks, $has_waited, $reads) = now() + $LOOK_SECONDS;
   return '/proc/self/fd/' . fileno $input_terminal;
 }
+
+sub command_processes { $$ == 1 ? other_processes() : descendants() }
 
 # The descriptors for which a sleeping task waits. A call with a timeout only looks for a key, and ends without one.
 sub awaited_descriptors {
@@ -49,7 +53,7 @@ sub awaited_descriptors {
 sub waits_for_terminal {
   my $terminal = readlink '/proc/self/fd/' . fileno $input_terminal;
   my ($is_waiting, $is_stuck) = (0, 1);
-  for my $pid ($$ == 1 ? other_processes() : descendants()) {
+  for my $pid (command_processes()) {
     for my $task (map { "/proc/$pid/task/$_" } names("/proc/$pid/task")) {
       my ($state) = contents("$task/status") =~ /^State:\s*(\w)/m;
       next if $state eq 'Z';
@@ -65,19 +69,27 @@ sub waits_for_terminal {
   return $is_waiting, $is_stuck;
 }
 
-# Nobody can type, so a command that has waited gets an end of file for each read. Returns the seconds until the next call.
+# Nobody can type, so each read gets an end of file. A command that keeps asking would never end.
+sub end_input {
+  vec(my $unread = '', fileno $input_terminal, 1) = 1;
+  return if select $unread, undef, undef, 0;
+  syswrite $input_master, "\4";
+  kill $reads > 2 * $MAX_READS ? 'KILL' : 'HUP', command_processes() if ++$reads > $MAX_READS;
+}
+
+# Returns the seconds until the next call.
 sub watch_terminal {
   my $rest = $look_at - now();
   return $rest if $rest > 0;
-  # Neither end may fill up.
-  ioctl $_, $TCFLSH, $TCIFLUSH for $input_master, $input_terminal;
+  # Nobody reads what the command writes to the terminal.
+  ioctl $input_master, $TCFLSH, $TCIFLUSH;
   unless ($has_waited) {
     my ($is_waiting, $is_stuck) = waits_for_terminal();
     $idle_looks = $is_waiting ? $idle_looks + 1 : 0;
     # Another task may only pause, and end the command without the one that reads.
     $has_waited = $is_waiting && $is_stuck || $idle_looks >= $PATIENT_LOOKS;
   }
-  syswrite $input_master, "\4" if $has_waited;
+  end_input() if $has_waited;
   $rest = $has_waited ? $TICK_SECONDS : $LOOK_SECONDS;
   $look_at = now() + $rest;
   return $rest;

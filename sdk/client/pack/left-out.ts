@@ -20,6 +20,8 @@ export const REASONS = {
   letterCase: 'matches the pattern only in another letter case',
   folder: 'is a folder',
   link: 'is a symbolic link',
+  forbidden: 'may not be read',
+  absent: 'does not exist',
   special: 'is not a regular file',
   results: 'was written by a download',
   written: 'is written by this command',
@@ -66,10 +68,10 @@ export function leftOutLines(leftOut: readonly LeftOut[]): string[] {
 /** Why a call of the file system failed, as the rest of a sentence that starts with the path. */
 export function unreadableReason(error: unknown): string {
   const { code, path = '' } = error as NodeJS.ErrnoException;
-  if (code === 'EACCES' || code === 'EPERM') return 'may not be read';
+  if (code === 'EACCES' || code === 'EPERM') return REASONS.forbidden;
   // A browser cannot read the new contents.
   if (code === 'CONFLICT') return 'was changed or removed after it was added, and must be added again';
   if (code === 'EISDIR') return 'is a folder, not a file';
   if (code === 'ENOENT' && path.includes('\ufffd')) return 'has a name that is not UTF-8';
-  return code === 'ENOENT' ? 'does not exist' : `cannot be read (${code ?? String(error)})`;
+  return code === 'ENOENT' ? REASONS.absent : `cannot be read (${code ?? String(error)})`;
 }

@@ -6,6 +6,8 @@ import { SourceName, type TableRow } from '#contract/jobs/shard-table.ts';
 import { GridError } from '#runtime/errors.ts';
 import { path, readChunks } from '#runtime/files/file-platform.ts';
 
+import { isCapturedInAdvance } from './capture-obstacle.ts';
+import { REASONS } from './left-out.ts';
 import { packFileGroups, packFileTable } from './file-shards.ts';
 import { findEach, findFiles, withRealParent } from './find-inputs.ts';
 import { OWN_STDIN, ownInput } from './pack-stdin.ts';
@@ -70,8 +72,10 @@ export async function findShards(packing: Packing, job: FileWork, { root, output
       fix,
     });
   }
-  const items = each && (await atField('shards.each', listShardFolders(packing, await findEach(packing, each))));
-  const files = items && withLinks(packing, job, items);
+  const items = each && (await atField('shards.each', listShardFolders(packing, await findReadable(packing, each))));
+  const worksHere = path.resolve(packing.folder, typeof job.workdir === 'string' ? job.workdir : '.') === packing.folder;
+  const hasOwnPaths = worksHere && (packing.options.startsLikeUser === true || isCapturedInAdvance(job));
+  const files = items && hasOwnPaths ? withLinks(packing, items) : items;
   await refuseSecrets(packing, job, files ?? []);
   if (sources.length > 1) return productOf(packing, job, files, valueFactors(shards), sources);
   if (files !== undefined) return fileTable(files, true, 'shards.each');
@@ -83,6 +87,21 @@ export async function findShards(packing: Packing, job: FileWork, { root, output
       return { shards: { table }, fields };
     },
   };
+}
+
+/** A match without a shard would be missing in the result. */
+async function findReadable(packing: Packing, patterns: readonly string[]): Promise<FoundFile[]> {
+  const matches = await findEach(packing, patterns);
+  const unread = packing.leftOut.find(
+    ({ path: name, reason }) =>
+      (reason === REASONS.absent || reason === REASONS.forbidden) && !name.endsWith('/') && !packing.excludes(name),
+  );
+  if (unread === undefined) return matches;
+  const problem = unread.reason === REASONS.absent ? 'is a link whose target does not exist' : unread.reason;
+  throw new GridError('BAD_SPEC', `the match ${unread.path} ${problem}`, {
+    path: 'shards.each',
+    fix: 'repair it, or leave it out with --exclude',
+  });
 }
 
 function checkProduct(files: number | undefined, factors: readonly SourceFactor[]): void {

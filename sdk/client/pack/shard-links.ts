@@ -1,10 +1,8 @@
-import { followLinks, type InputLinks } from '#contract/data/input-links.ts';
-import type { FileWork } from '#contract/jobs/job-file.ts';
+import { followLinks } from '#contract/data/input-links.ts';
 import { MAX_ROW_BYTES } from '#contract/jobs/shard-table.ts';
 import { ifPossible } from '#runtime/errors.ts';
 import { lstatSync, path, readlinkSync, system } from '#runtime/files/file-platform.ts';
 
-import { isCapturedInAdvance } from './capture-obstacle.ts';
 import type { FoundFile } from './found-file.ts';
 import type { Packing } from './packing.ts';
 import type { ShardItem } from './shard-folders.ts';
@@ -12,9 +10,9 @@ import type { ShardItem } from './shard-folders.ts';
 /** The other half of a row is for the values of further sources. */
 const MAX_LINKS_BYTES = MAX_ROW_BYTES / 2;
 
-/** Adds the links that lead to each item's files, if the job's shards work at this machine's paths. */
-export function withLinks({ folder, options }: Packing, job: FileWork, items: readonly ShardItem[]): readonly ShardItem[] {
-  if (system === 'win32' || (options.startsLikeUser !== true && !isCapturedInAdvance(job))) return items;
+/** Adds the links that lead to each item's files, and those of its folder that its file set cannot hold. */
+export function withLinks({ folder }: Packing, items: readonly ShardItem[]): readonly ShardItem[] {
+  if (system === 'win32') return items;
   const targets = new Map<string, string | undefined>();
   function targetOf(step: string): string | undefined {
     const read = (): string | undefined => (lstatSync(step).isSymbolicLink() ? readlinkSync(step) : undefined);
@@ -23,22 +21,26 @@ export function withLinks({ folder, options }: Packing, job: FileWork, items: re
   }
   const mayBeLinked = (file: FoundFile): boolean => (file.isLink ?? file.isFolder) || file.location !== path.join(folder, file.path);
 
-  function linksOf(item: ShardItem): InputLinks | undefined {
+  function linksOf(item: ShardItem): Map<string, string> {
     const links = new Map<string, string>();
-    const note = (step: string): string | undefined => {
+    function note(step: string): string | undefined {
       const target = targetOf(step);
       if (target !== undefined) links.set(step, target);
       return target;
-    };
-    for (const file of [item, ...(item.tree?.files ?? [])].filter(mayBeLinked))
-      // A match outside the project has another path in its shard.
-      if (followLinks(path.join(folder, file.path), note) !== followLinks(file.location, targetOf)) return undefined;
-    if (links.size === 0) return undefined;
-    return Buffer.byteLength(JSON.stringify([...links])) > MAX_LINKS_BYTES ? [] : [...links];
+    }
+    if (!mayBeLinked(item)) return links;
+    const placed = path.join(folder, item.path);
+    const real = followLinks(item.location, targetOf) ?? placed;
+    // A match outside the project has another path in its shard, from which its link must lead to the same file.
+    if (followLinks(placed, note) !== real) return new Map(item.isLink ? [[placed, real]] : []);
+    for (const file of item.tree?.files ?? []) if (file.isLink) followLinks(file.location, note);
+    for (const location of item.tree?.outerLinks ?? []) note(location);
+    return links;
   }
 
   return items.map((item) => {
-    const links = linksOf(item);
-    return links === undefined ? item : { ...item, links };
+    const links = [...linksOf(item)];
+    if (links.length === 0) return item;
+    return { ...item, links: Buffer.byteLength(JSON.stringify(links)) > MAX_LINKS_BYTES ? [] : links };
   });
 }

@@ -31,7 +31,7 @@ export interface Search {
   readonly exclude: readonly string[];
   /** Whether wildcards ignore letter case. */
   readonly ignoresCase?: boolean;
-  /** Takes a link to a file as that file. Links to folders are never followed. */
+  /** Takes a link to a file as that file. As in a shell, it enters a link to a folder unless a pattern has `**`. */
   readonly followsLinks: boolean;
   /** Finds folders, and links to folders, instead of files. */
   readonly takesFolders?: boolean;
@@ -89,6 +89,7 @@ export async function walkFiles(packing: Packing, search: Search): Promise<Found
   const matchFile = nearMissMatcher(include, search);
   const folderPatterns = folderPatternsOf(include);
   const matchFolder = folderPatterns === null ? () => true as const : nearMissMatcher(folderPatterns, search);
+  const entersLinks = search.followsLinks && folderPatterns !== null && !include.some((pattern) => pattern.includes('**'));
   const leaveOut = (file: string, reason: string): void => void packing.leftOut.push({ path: prefix + file, reason });
   const unlessWritten = (verdict: boolean | string, location: string): boolean | string =>
     verdict === true && search.skipsWritten ? (packing.writtenReason(location, root) ?? true) : verdict;
@@ -129,9 +130,11 @@ export async function walkFiles(packing: Packing, search: Search): Promise<Found
       const location = `${place}${place.endsWith(path.sep) ? '' : path.sep}${entry.name}`;
       try {
         if (entry.isDirectory()) await visitFolder(file, location);
+        else if (entersLinks && entry.isSymbolicLink() && matchFolder(file) === true && isFolder(location))
+          await visitFolder(file, realpathSync(location));
         else visitFile(file, location, entry);
       } catch (error) {
-        leaveOut(file, unreadableReason(error));
+        leaveOut(entry.isDirectory() ? `${file}/` : file, unreadableReason(error));
       }
       if (files.length % 1000 === 0) packing.step = `finding input files: ${counted(files.length, 'file')}`;
       await packing.pause();

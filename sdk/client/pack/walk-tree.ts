@@ -21,6 +21,8 @@ export interface Tree {
   readonly files: FoundFile[];
   /** Links, and the folders that are empty or have a mode. */
   readonly others: Exclude<Entry, FileEntry>[];
+  /** With `followsOuterLinks`: the locations of the links that are left out, because they lead to no file. */
+  outerLinks?: string[];
 }
 
 export interface TreeRules {
@@ -83,6 +85,7 @@ export async function walkTree(packing: Packing, root: string, rules: TreeRules)
       return null;
     }
     const file = isLink && rules.followsOuterLinks !== true ? null : fileAt(location, prefix + name);
+    if (file === null && isLink && rules.followsOuterLinks) (tree.outerLinks ??= []).push(location);
     if (file === null) return isLink ? REASONS.outerLink : REASONS.special;
     tree.files.push(file);
     keepTime(file.path, file.modifiedMs);

@@ -209,7 +209,10 @@ function settleLinks(links: ReadonlyMap<string, Item>, all: readonly ShardChange
   return [...links].flatMap(([path, after]) => {
     const target = ifPossible(() => pathBelow(realpathSync(folder), realpathSync(join(folder, path))));
     if (versions.get(target ?? '') === versionOf(after)) return path;
-    refused.push({ path, reason: 'it is a symbolic link, and the shard changed a copy. Give --each the file to which it leads' });
+    refused.push({
+      path,
+      reason: 'it is a symbolic link, and the result does not say whether the shard replaced it or its target. Download it without --apply',
+    });
     return [];
   });
 }

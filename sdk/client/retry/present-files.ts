@@ -23,6 +23,7 @@ import { type PackedObject, wholeFileSetOf } from '../pack/packed-object.ts';
 import { Packing, type PackOptions } from '../pack/packing.ts';
 import { RepeatedTable } from '../pack/repeated-table.ts';
 import { listShardFolders } from '../pack/shard-folders.ts';
+import { withLinks } from '../pack/shard-links.ts';
 import { TimeOrder } from '../pack/time-order.ts';
 import { isFolder } from '../pack/walk-files.ts';
 import { namedFiles } from '../pack/workdir/named-files.ts';
@@ -110,7 +111,9 @@ export async function packPresentFiles(client: GridClient, job: JobSummary, file
       inputs: presentInputs.map(([, name]) => [...parentsOf(name), name].findLast((each) => given?.includes(each)) ?? name),
     };
     const file = JobFile.parse({ version: 1, name: 'retry', run: files.run ?? 'true', outputs: files.outputs, workdir: work.workdir });
-    const items = await listShardFolders(packing, matches);
+    const listedItems = await listShardFolders(packing, matches);
+    const hasOwnPaths = isWorkdir && (rows.some(({ links }) => links !== undefined) || origin?.scope === 'user');
+    const items = hasOwnPaths ? withLinks(packing, listedItems) : listedItems;
     const keptItems = keptFiles.map((name) => ({ place: name, location: path.join(folder, name) }));
     const packed: ListedBundle[] = [];
     for (const bundle of await packBundles(packing, { ...file, inputs: work.inputs }, [...items, ...keptItems]))

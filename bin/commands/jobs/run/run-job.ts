@@ -101,7 +101,7 @@ function checkApplicable(packed: PackedJob): void {
   const name = packed.origin?.shardFiles.find((each) => outer?.has(each));
   if (name === undefined) return;
   packed.close();
-  const fix = 'run the command in a folder that contains the input files, or leave --apply out';
+  const fix = 'match the files by their real paths, from a folder that contains them, or leave --apply out';
   throw badFlag('--apply', `the input ${name} is outside the working directory, or behind a link to a folder`, fix);
 }
 

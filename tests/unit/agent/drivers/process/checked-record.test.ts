@@ -141,6 +141,7 @@ for (const kind of KINDS)
       [`python3 -c '${READS_IN_BACKGROUND}'`, []],
       ['cat | wc; read line; test -z "$line"', ['']],
       ['bash -c "read -n 1"', ['']],
+      ['bash -c "read line < /dev/tty; true"', ['']],
       [`python3 -c 'import select, sys; select.select([0], [], []); sys.stdin.read()'`, ['']],
     ])('gets a terminal, and says whether `%s` has waited for it', async (script, expected) => {
       const { of, result } = await checked({ run: script }, { inputType: 'terminal' });

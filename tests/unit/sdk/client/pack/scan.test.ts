@@ -147,10 +147,10 @@ it.each([{ inputs: ['data'] }, { shards: { each: 'data/*/*' } }])(
       fs.renameSync(at('next'), at('data/b'));
       fs.renameSync(at('aside'), at('next'));
     }
-    const { statSync } = fs;
+    const { lstatSync } = fs;
     // The swap follows the listing of the last file.
-    const spy = vi.spyOn(fs, 'statSync').mockImplementation((name, options) => {
-      const stats = statSync(name, options);
+    const spy = vi.spyOn(fs, 'lstatSync').mockImplementation((name, options) => {
+      const stats = lstatSync(name, options);
       if (!String(name).endsWith('other')) return stats;
       spy.mockRestore();
       swap();
