@@ -69,7 +69,9 @@ export async function lostResults(borrowed: BorrowedSandbox, { outputs = [] }: P
     return movedByName.get(path.posix.basename(location))?.some(({ time }) => hasTime(mtimeMs, time)) === true;
   }
   const { scope, hasOuterOutputs } = captured.view;
-  const names = await outerWrites(outside, isInput, foldersOf(borrowed), hasOuterOutputs === true ? outputs : []);
+  // A folder in /tmp is not temporary if the shard's own files are in it. A hidden one may have the caches of other programs.
+  const ends = [...(borrowed.linked?.outerTargets.values() ?? [])].filter((end) => !end.includes('/.'));
+  const names = await outerWrites(outside, isInput, [...foldersOf(borrowed), ...ends], hasOuterOutputs === true ? outputs : []);
   if (names.length === 0) return null;
   const patterns = new Set(names.map((name) => `${escapeGlob(path.posix.dirname(name))}/*${escapeGlob(path.posix.extname(name))}`));
   const flags = [...patterns].slice(0, MAX_NAMED_FILES).map((pattern) => `--output ${shellWord(pattern)}`);
