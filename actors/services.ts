@@ -16,8 +16,7 @@ import type { SecretVault } from './services/secrets/secret-vault.ts';
 interface NamedModel {
   readonly model: ModelRow;
   readonly settings: ModelSettings;
-  readonly digest?: string | undefined;
-  readonly registrations?: readonly string[] | undefined;
+  readonly hasUnidentifiedWeights?: boolean | undefined;
 }
 
 /** The agent that `up --with-agent` starts beside this coordinator. */

@@ -1,14 +1,12 @@
-import { randomBytes } from 'node:crypto';
 import { setMaxListeners } from 'node:events';
 
 import { createHttpClient, type HttpClient, ServedError } from '#agent/inference/http-engine/http-client.ts';
-import { describeCards, type ListedModel, modelCards, processMarker } from '#agent/inference/upstream/upstream-models.ts';
+import { describeCards, type ListedModel, modelCards } from '#agent/inference/upstream/upstream-models.ts';
 import { rootOf } from '#agent/inference/upstream/upstream-traits.ts';
 import { upstream } from '#agent/inference/upstream/upstream.ts';
 import type { OfferedUpstream } from '#agent/models/offered-model.ts';
 import { termsOf, type UpstreamOffers } from '#agent/models/upstream-offers.ts';
 import { isRetryable } from '#contract/inference/generation-end.ts';
-import { UPSTREAM_POLL_MS } from '#contract/inference/models.ts';
 import { Label } from '#contract/primitives.ts';
 import type { Cancellable, Host } from '#runtime/actor/host.ts';
 import { GridError, messageOf } from '#runtime/errors.ts';
@@ -16,6 +14,7 @@ import { sha256Hex } from '#runtime/identity/digest.ts';
 
 import type { AgentOptions } from './agent-options.ts';
 
+const POLL_MS = 5_000;
 /** A query may load a model, so one that keeps failing is not repeated for ever. */
 const MAX_QUERIES = 4;
 /** A server has stopped if its connection fails in this many polls in a row. */
@@ -40,14 +39,9 @@ export async function followUpstream(
   let models: ListedModel[] = [];
   /** By id. An offer without weights stands for these. */
   const firstWeights = new Map<string, string>();
-  /** The JSON of each card of the last list, by id. Null for a model that a router has not loaded. */
-  let lastCards = new Map<string, string | null>();
-  let marker: string | undefined;
   let queries = 0;
   let timer: Cancellable | undefined;
   let isCancelled = false;
-  /** A request has failed since the last poll began. */
-  let isSuspect = false;
   let stopped = newStop();
   let unreached = 0;
 
@@ -61,24 +55,14 @@ export async function followUpstream(
       model: id,
       traits,
       stopped: stopped.signal,
-      onFailure: readNow,
       onTemplate: () => offers.observe(engine, { takesTools: true }),
     });
     return {
       // Drop the publisher's prefix before a slash.
       name: (id.split('/').findLast(Boolean) ?? id).slice(0, 120),
       ...termsOf(sha256Hex(Buffer.from(`upstream:${id}`)), used),
-      registration: digestOf(traits) ?? newRegistration(),
       engine,
     };
-  }
-
-  /** Starts new registrations for the selected models, because the server may have loaded other weights. Their requests continue. */
-  function registerAgain(isSelected: (id: string) => boolean): void {
-    for (const model of models) {
-      const offer = known.get(JSON.stringify(model));
-      if (offer !== undefined && isSelected(model.id)) offers.observe(offer.engine, { registration: newRegistration() });
-    }
   }
 
   function versionOf(cards: Awaited<ReturnType<typeof modelCards>>): string {
@@ -88,13 +72,7 @@ export async function followUpstream(
   async function read(): Promise<void> {
     const cards = await modelCards(createHttpClient(url, key));
     unreached = 0;
-    const earlierMarker = marker;
-    marker = (await processMarker(createHttpClient(rootOf(url), key), cards)) ?? marker;
-    if (earlierMarker !== undefined && earlierMarker !== marker) registerAgain(() => true);
     if (versionOf(cards) === listed) return;
-    const earlier = lastCards;
-    lastCards = new Map(cards.map((card) => [card.id, card.status && !card.meta ? null : versionOf([card])]));
-    registerAgain((id) => typeof earlier.get(id) === 'string' && earlier.get(id) !== lastCards.get(id));
     const { described, isComplete } = await describe(createHttpClient(rootOf(url), key), cards);
     const isFinal = isComplete || queries === MAX_QUERIES - 1;
     models = described.map((model) => {
@@ -115,10 +93,8 @@ export async function followUpstream(
     known = new Map(models.map((model) => [JSON.stringify(model), known.get(JSON.stringify(model)) ?? offerOf(model)]));
     const named = [...known.values()].filter(hasValidName);
     offers.set(url, named);
-    for (const [at, { isRouted, contextSize: loaded, ...traits }] of described.entries()) {
+    for (const [at, { isRouted, contextSize: loaded }] of described.entries()) {
       const offer = known.get(JSON.stringify(models[at]));
-      const digest = digestOf(traits);
-      if (digest !== undefined && offer !== undefined) offers.observe(offer.engine, { registration: digest });
       if (isRouted && loaded !== undefined && offer !== undefined)
         offers.observe(offer.engine, { contextSize: loaded, isContextAssumed: undefined });
     }
@@ -131,33 +107,12 @@ export async function followUpstream(
     listed = null;
     // A server that only answers late may be busy with the grid's requests.
     const isUnreached = error instanceof ServedError && error.cause instanceof TypeError;
-    if (isUnreached || (error instanceof ServedError && (error.status ?? 0) >= 500)) {
-      registerAgain(() => true);
-      // The next answer must not count as a second restart.
-      marker = undefined;
-      lastCards.clear();
-    }
     unreached = isUnreached ? unreached + 1 : 0;
     if (unreached >= MAX_UNREACHED) stopped.abort();
   }
 
-  function poll(): void {
-    timer = undefined;
-    isSuspect = false;
-    void read().catch(failed).then(readLater);
-  }
-
   function readLater(): void {
-    if (!isCancelled) timer = host.scheduler.after(isSuspect && listed !== null ? 0 : UPSTREAM_POLL_MS, poll);
-  }
-
-  /** A restart breaks the running requests, and the answers after it must have a new registration. */
-  function readNow(): void {
-    if (isSuspect || listed === null) return;
-    isSuspect = true;
-    if (timer === undefined) return;
-    timer.cancel();
-    readLater();
+    if (!isCancelled) timer = host.scheduler.after(POLL_MS, () => void read().catch(failed).then(readLater));
   }
 
   await read().catch((cause: unknown) => {
@@ -175,15 +130,6 @@ export async function followUpstream(
       timer?.cancel();
     },
   };
-}
-
-/** Only a digest identifies weights. A fine-tuned model has the size of its base. */
-function digestOf({ hasDigest, weights }: Pick<ListedModel, 'hasDigest' | 'weights'>): string | undefined {
-  return hasDigest === true ? weights : undefined;
-}
-
-function newRegistration(): string {
-  return randomBytes(6).toString('base64url');
 }
 
 /** Each loaded model of the server listens to it. */

@@ -1,6 +1,5 @@
 import { lacksEnvironment, resolveEnvironment } from '#actors/services/environments/resolve-environment.ts';
 import { releaseBytes } from '#actors/services/storage/admit-bytes.ts';
-import { UPSTREAM_NOTICE_MS } from '#contract/inference/models.ts';
 import { awaitedUrls } from '#contract/jobs/job-sources.ts';
 import { type JobSpec, needsOf } from '#contract/jobs/job-spec.ts';
 import { SKIPPED } from '#contract/jobs/needs.ts';
@@ -129,8 +128,7 @@ export function createJobStart({
   }
 
   async function reuseResults(): Promise<boolean> {
-    const nextPoll = (): Promise<void> => new Promise((resolve) => void context.after(UPSTREAM_NOTICE_MS, resolve));
-    const reused = await findReusable(services, job.row, (index) => job.shards.get(index) === 'pending', context.clock.wall(), nextPoll);
+    const reused = await findReusable(services, job.row, (index) => job.shards.get(index) === 'pending', context.clock.wall());
     const spec = { ...job.row.spec, reusedShards: reused.length };
     if (!(await services.store.reuseShards(job.row.id, epoch, spec, reused))) return false;
     for (const { index } of reused) job.shards.set(index, 'provisional');

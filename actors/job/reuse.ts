@@ -13,7 +13,7 @@ import { commandHashOf, type ReusedShard, type ReusedVote } from '#store/reused-
 import type { JobRow, VoteRow } from '#store/rows.ts';
 import type { Store } from '#store/store.ts';
 
-import { hasPolledModel, modelChange } from './retry/called-models.ts';
+import { modelChange } from './retry/called-models.ts';
 import { earlierRunOf } from './earlier-runs.ts';
 import { inheritableResults, lacksAttachment, missingOutputs, type ProvenResult, UNRELIABLE } from './inheritance.ts';
 import type { EvidenceSource } from './evidence/read-evidence.ts';
@@ -29,16 +29,12 @@ interface ReuseSource extends Pick<Services, 'objects' | 'findModel'> {
   readonly store: EvidenceSource['store'] & Pick<Store, 'finishedJobsOf' | 'recordObjects' | 'addCalledModels'>;
 }
 
-/**
- * @param needsResult tells whether a shard still needs a result
- * @param nextPoll resolves when the agents have read their upstreams' lists again
- */
+/** `needsResult` tells whether a shard still needs a result. */
 export async function findReusable(
   source: ReuseSource,
   job: JobRow,
   needsResult: (index: number) => boolean,
   at: number,
-  nextPoll: () => Promise<void>,
 ): Promise<ReusedShard[]> {
   const { store, objects } = source;
   const ids = await store.finishedJobsOf(ownerOf(job), commandHashOf(job.spec) ?? '', MAX_EARLIER_JOBS);
@@ -51,10 +47,8 @@ export async function findReusable(
     pendingByKey.set(key, (pendingByKey.get(key) ?? new Set<number>()).add(index));
   }
   const reused: ReusedShard[] = [];
-  let polled: Promise<void> | undefined;
   for (const id of ids) {
     const earlier = pendingByKey.size === 0 ? null : await store.findJob(id);
-    if (earlier !== null && (await hasPolledModel(source, earlier))) await (polled ??= nextPoll());
     if (earlier === null || (await unusableBecause(earlier, job, source)) !== null) continue;
     const countBefore = reused.length;
     const keyOfEarlier = inputKeys(earlier.spec, objects);

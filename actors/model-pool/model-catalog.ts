@@ -231,7 +231,7 @@ export class ModelCatalog {
 
   /** A model whose traits have changed is withdrawn and offered again, unless a running request has observed them. */
   #changeOffer(before: Offer, offer: Offer): void {
-    const late = { takesTools: true, contextSize: 0, isContextAssumed: true, registration: '' };
+    const late = { takesTools: true, contextSize: 0, isContextAssumed: true };
     const isSame = (a: OfferedModel, b: OfferedModel): boolean =>
       a.name === b.name && isDeepStrictEqual({ ...a, ...late }, { ...b, ...late });
     const isIn = ({ models }: Offer, model: OfferedModel): boolean => models.some((other) => isSame(other, model));
@@ -389,15 +389,6 @@ export class ModelCatalog {
     };
   }
 
-  /** Empty if the grid provides the weights. */
-  #weightsSourceOf({ model, server, weights }: Entry): Pick<FoundModel, 'digest' | 'registrations'> {
-    if (model.size !== UPSTREAM_SIZE || (server !== undefined && isSelfContained(server))) return {};
-    const offered = this.#permittedOffers(model.name).filter((one) => isServedBy(one, model));
-    const hasDigest = (one: OfferedModel): boolean => one.weights !== undefined && one.registration === one.weights;
-    if (offered.length > 0 && offered.every(hasDigest)) return { digest: weights };
-    return { registrations: [...new Set(offered.flatMap(({ registration, replica }) => registration ?? replica?.job ?? []))] };
-  }
-
   /** A device that may not run the model must not make its name ambiguous. */
   #permittedOffers(name: string): OfferedModel[] {
     const limits = this.settingsOf(name);
@@ -425,7 +416,7 @@ export class ModelCatalog {
       images: imageInputOf({ stored: row, serving: this.#serving, offering }),
       hasReadImages: hasPassed(trial ?? row?.trial, 'images'),
       ...this.#serverTraits(model),
-      ...this.#weightsSourceOf(entry),
+      hasUnidentifiedWeights: model.size === UPSTREAM_SIZE && (server === undefined || !isSelfContained(server)),
       definition: entry.definition,
       fixedName: this.#fixedNameOf(entry),
     };

@@ -340,7 +340,6 @@ export interface OfferedModel extends ModelRow, ServerAbilities<true> {
   readonly isContextAssumed?: true | undefined;
   readonly chatContextSize?: number | undefined;
   readonly weights?: string | undefined;
-  readonly registration?: string | undefined;
 }
 
 /** The distinct values that the servers of a model report. The contexts ascend. */
@@ -367,10 +366,8 @@ export interface FoundModel extends ServerAbilities<boolean> {
   /** The context of a chat, if that in `model` is the lower limit of a server's embeddings. */
   readonly chatContextSize?: number | undefined;
   readonly variants?: ServerVariants | undefined;
-  /** The `registration` or job of each server that offers the model now. Undefined if the grid can identify its weights. */
-  readonly registrations?: readonly string[] | undefined;
-  /** Set if all upstreams of the model report a digest of its weights. */
-  readonly digest?: string | undefined;
+  /** The grid does not provide the weights, so they may change without its notice. */
+  readonly hasUnidentifiedWeights?: boolean | undefined;
   /** For a model server, this identifies its answers in place of the model's hash. See `definitionOf`. */
   readonly definition?: string | undefined;
   /** Changes with the files that upstreams report for the model. */

@@ -11,7 +11,7 @@ import type { FoundModels } from './found-models.ts';
 import { ModelsProtocol, type FoundModel, type ModelPoolRef, type ModelsRef } from './model-pool.protocol.ts';
 import { mergedReport } from './pool-choice.ts';
 import { poolRouterActor } from './pool-router.actor.ts';
-import { joinRegistrations, joinVariants, withLargestContext } from './server-variants.ts';
+import { joinVariants, withLargestContext } from './server-variants.ts';
 
 export interface ModelsRouterArgs {
   readonly cluster: GridCluster;
@@ -79,7 +79,7 @@ export const modelsRouterActor = defineActor({
       const chatContextSize = same.find((one) => one.chatContextSize)?.chatContextSize;
       const variants = first.model.size === UPSTREAM_SIZE ? joinVariants(same.flatMap((one) => one.variants ?? [])) : undefined;
       const traits = { model, isContextAssumed, chatContextSize, variants, ...abilities, kind: same.find((one) => one.kind)?.kind };
-      return withLargestContext({ ...first, ...traits, ...joinRegistrations(same), pool: entry.router, images, hasReadImages, createdAt });
+      return withLargestContext({ ...first, ...traits, pool: entry.router, images, hasReadImages, createdAt });
     }
 
     function open(found: FoundModel): RouterEntry {

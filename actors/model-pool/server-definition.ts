@@ -1,3 +1,4 @@
+import { imageOf } from '#contract/environments/environment-request.ts';
 import { hasAccess } from '#contract/jobs/job-access.ts';
 import type { JobSpec } from '#contract/jobs/job-spec.ts';
 import { canonicalJson } from '#runtime/identity/canonical.ts';
@@ -28,7 +29,8 @@ export function definitionOf({ spec, order }: Pick<ModelServerRow, 'spec' | 'ord
   return sha256Hex(Buffer.from(canonicalJson(JSON.parse(JSON.stringify([fields, order.port, order.serverModel])))));
 }
 
-/** Whether the definition identifies the weights, because a replica can load nothing else. */
+/** Whether the definition identifies the weights, because a replica can load nothing else. A registry may move the tag of an image. */
 export function isSelfContained({ spec }: Pick<ModelServerRow, 'spec'>): boolean {
-  return !hasAccess(spec) && spec.buckets === undefined;
+  const image = spec.environment && imageOf(spec.environment);
+  return !hasAccess(spec) && spec.buckets === undefined && (image === undefined || image.includes('@'));
 }

@@ -22,12 +22,6 @@ export function joinVariants(all: readonly ServerVariants[]): ServerVariants {
   };
 }
 
-/** For the lookups of several coordinators. The weights are unidentified if they are for any of them. */
-export function joinRegistrations(all: readonly FoundModel[]): Pick<FoundModel, 'digest' | 'registrations'> {
-  const lists = all.map(({ registrations }) => registrations).filter((list) => list !== undefined);
-  return lists.length === 0 ? {} : { registrations: [...new Set(lists.flat())], digest: undefined };
-}
-
 /** The model has the largest context of its servers, because a request that one of them finds too long goes to the next. */
 export function withLargestContext(found: FoundModel): FoundModel {
   const contextSize = found.variants?.contextSizes.at(-1);

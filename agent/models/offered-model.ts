@@ -22,10 +22,7 @@ export interface OfferedModel {
 }
 
 /** A model of an upstream server. Its hash is derived from its upstream name, so equal names count as the same model. */
-export interface OfferedUpstream extends Pick<
-  UpstreamReport,
-  'isContextAssumed' | 'kind' | ServerAbility | 'chatContextSize' | 'weights' | 'registration'
-> {
+export interface OfferedUpstream extends Pick<UpstreamReport, 'isContextAssumed' | 'kind' | ServerAbility | 'chatContextSize' | 'weights'> {
   readonly name: string;
   readonly file: Pick<ModelFile, 'sha256' | 'size'>;
   readonly adapter?: undefined;

@@ -41,7 +41,7 @@ export function termsOf(sha256: string, traits: UpstreamTraits): Omit<OfferedUps
 }
 
 /** What a server reveals only to a request, or once it has loaded the model. */
-type LateObservation = Partial<Pick<UpstreamReport, 'takesTools' | 'contextSize' | 'isContextAssumed' | 'registration'>>;
+type LateObservation = Partial<Pick<UpstreamReport, 'takesTools' | 'contextSize' | 'isContextAssumed'>>;
 
 /** The models that this machine reaches over HTTP now. */
 export class UpstreamOffers {

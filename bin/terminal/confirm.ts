@@ -4,12 +4,18 @@ export function canAsk(): boolean {
   return process.stdin.isTTY && process.stderr.isTTY;
 }
 
-/** Asks a question on the terminal. An empty answer means `byDefault`. Null after Ctrl-C or Ctrl-D. */
-export async function confirm(question: string, byDefault = false, input: NodeJS.ReadableStream = process.stdin): Promise<boolean | null> {
+/** Asks a question on the terminal. An empty answer means `byDefault`; if that is null, only yes or no counts. Null after Ctrl-C or Ctrl-D. */
+export async function confirm(
+  question: string,
+  byDefault: boolean | null = false,
+  input: NodeJS.ReadableStream = process.stdin,
+): Promise<boolean | null> {
   const { createInterface } = await import('node:readline/promises');
   const terminal = createInterface({ input, output: process.stderr });
-  const answer = await terminal.question(onOneLine(`${question} ${byDefault ? '[Y/n]' : '[y/N]'} `)).catch(() => null);
+  const choices = `[${byDefault === true ? 'Y' : 'y'}/${byDefault === false ? 'N' : 'n'}]`;
+  const answer = (await terminal.question(onOneLine(`${question} ${choices} `)).catch(() => null))?.trim();
   terminal.close();
-  if (answer === null) return null;
-  return answer.trim() === '' ? byDefault : /^y(es)?$/i.test(answer.trim());
+  if (answer === undefined) return null;
+  if (byDefault === null && !/^(y(es)?|no?)$/i.test(answer)) return confirm(question, null, input);
+  return answer === '' ? byDefault : /^y(es)?$/i.test(answer);
 }

@@ -17,8 +17,6 @@ export const UpstreamReport = z.object({
   ...abilitiesFrom(() => z.literal(true).optional()),
   /** Tells different files apart that servers offer under one id. */
   weights: z.string().max(100).optional(),
-  /** Equals `weights` if that is a current digest. Otherwise a random id, which changes when the agent sees the server restart or reload. */
-  registration: z.string().max(100).optional(),
   /** The context of a chat, if `contextSize` is the lower limit of the server's embeddings. */
   chatContextSize: z.int().positive().optional(),
   sequences: z.int().min(1).max(4096),

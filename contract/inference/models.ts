@@ -25,10 +25,6 @@ export const UPSTREAM_SIZE = 1;
 export const UPSTREAM_CONTEXT = 32_768;
 /** The requests that a server gets at once unless it states a number. It queues those that it cannot run yet. */
 export const UPSTREAM_SEQUENCES = 256;
-/** How often an agent asks an upstream for its models. */
-export const UPSTREAM_POLL_MS = 5_000;
-/** After this time, the grid knows of a change in an upstream's list. An agent's report may take a second. */
-export const UPSTREAM_NOTICE_MS = UPSTREAM_POLL_MS + 1_000;
 
 /** A model's name in URLs and requests. Upstream names usually contain a slash, as in `Qwen/Qwen3-8B`. */
 export const ModelName = z

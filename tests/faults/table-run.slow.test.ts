@@ -31,8 +31,8 @@ it('every row gets exactly one answer, although the client, a machine and the co
   await waitUntil('both machines offer the model', async () => (await grid.client.models())[0]?.replicas.length === 2);
   const { folder, corpgrid } = await userFolder(grid, { 'in.csv': `id;Text\r\n${ROWS.join('\r\n')}\r\n` });
   const batches = async () => (await grid.client.batches(10)).data;
-  const start = () =>
-    spawn(process.execPath, [CORPGRID, ...COMMAND], {
+  const start = (...more: string[]) =>
+    spawn(process.execPath, [CORPGRID, ...COMMAND, ...more], {
       cwd: folder,
       env: { ...process.env, CORPGRID_CREDENTIALS: 'none', CORPGRID_URL: grid.url, CORPGRID_KEY: grid.adminKey },
     });
@@ -41,9 +41,9 @@ it('every row gets exactly one answer, although the client, a machine and the co
   await waitUntil('requests are in flight', () => upstream.held.length > 0);
   interrupted.kill('SIGINT');
   const [stderr, [code]] = await Promise.all([text(interrupted.stderr), once(interrupted, 'exit')]);
-  expect([code, stderr]).toEqual([130, expect.stringContaining('repeat this command')]);
+  expect([code, stderr]).toEqual([130, expect.stringContaining('repeat this command with --same-weights to')]);
 
-  const following = start();
+  const following = start('--same-weights');
   const exit = once(following, 'exit');
   let printed = '';
   following.stderr.on('data', (chunk: Buffer) => void (printed += chunk.toString()));
@@ -65,7 +65,7 @@ it('every row gets exactly one answer, although the client, a machine and the co
   expect(await readFile(path.join(folder, 'replaced-table/out.csv'), 'utf8')).toContain('\n119;');
   await appendFile(path.join(folder, 'in.csv'), '120;new\r\n121;\r\n');
   const again = await corpgrid(...COMMAND, '--json', '--same-weights');
-  expect(again).toMatchObject({ code: 1, stderr: expect.stringContaining('line 123: there is no text') });
+  expect(again).toMatchObject({ code: 1, stderr: expect.stringMatching(/line 123: there is no text[^]*repeat this command\n/) });
   expect(JSON.parse(again.stdout)).toMatchObject({ rows: 122, reused: 120, sent: 1, failed: 1 });
   for (const name of ['in.csv', './in.csv']) expect(await corpgrid(...COMMAND, '--table', name)).toMatchObject({ code: 2 });
 
@@ -134,32 +134,28 @@ it('the fingerprint follows the weights of an upstream and the length of truncat
   }
 });
 
-it('the user decides about the answers of an upstream that reveals nothing', async () => {
+it('the user decides about an upstream’s earlier answers, and another agent fails no run', async () => {
   const upstream = await echoUpstream((prompt) => prompt === 'late');
   const grid = await startTestGrid();
-  const registrations = async () => (await grid.client.callableModel('echo').catch(() => undefined))?.registrations?.join();
-  async function reload(root: string): Promise<void> {
-    const before = await registrations();
-    Object.assign(upstream.card, { root });
-    await waitUntil('the model is registered again', async () => (await registrations()) !== before);
-  }
-  await grid.startAgent('a', { more: ['--upstream', upstream.url] });
-  await waitUntil('the model is offered', async () => Boolean(await registrations()));
+  const agent = await grid.startAgent('a', { more: ['--upstream', upstream.url] });
+  await waitUntil('the model is offered', async () => (await grid.client.models()).length > 0);
   const { corpgrid, folder } = await userFolder(grid, { 'in.csv': 'id,Text\n1,early\n2,late\n' });
   const run = async (...more: string[]): Promise<unknown> => JSON.parse((await corpgrid(...COMMAND, '--json', ...more)).stdout);
-  const refusal = (cause: string) => ({ code: 1, stderr: expect.stringMatching(`${cause}[^]*--same-weights.*2 answers.*--ask-again`) });
   const first = corpgrid(...COMMAND);
   await waitUntil('one row is answered', async () => (await grid.client.batches(1)).data[0]?.request_counts.completed === 1);
-  await reload('second');
+  await grid.startAgent('b', { more: ['--upstream', upstream.url] });
+  await waitUntil('both machines offer the model', async () => (await grid.client.models())[0]?.replicas.length === 2);
+  await agent.kill();
   upstream.release();
-  expect(await first).toMatchObject(refusal('was restarted'));
+  expect(await first).toMatchObject({ code: 0 });
   expect(await run('--same-weights')).toMatchObject({ reused: 2, sent: 0, failed: 0 });
-  expect(await corpgrid(...COMMAND)).toMatchObject(refusal('cannot tell whether echo'));
+  const refusal = /cannot tell whether echo[^]*--same-weights.*2 answers.*--ask-again/;
+  expect(await corpgrid(...COMMAND)).toMatchObject({ code: 1, stderr: expect.stringMatching(refusal) });
 
   const { stdout } = await corpgrid(...COMMAND, '--ask-again', '--no-wait');
-  expect(stdout).toContain('repeat this command without --ask-again');
+  expect(stdout).toContain('repeat this command with --same-weights instead of --ask-again');
   await waitUntil('the batch has ended', () => hasLostInput(grid));
-  expect(await run()).toMatchObject({ reused: 2, sent: 0, failed: 0 });
+  expect(await run('--same-weights')).toMatchObject({ reused: 2, sent: 0, failed: 0 });
 
   const batches = async () => (await grid.client.batches(10)).data.length;
   for (const [reply, count] of [
@@ -173,6 +169,8 @@ it('the user decides about the answers of an upstream that reveals nothing', asy
     let printed = '';
     terminal.stdout.on('data', (chunk: Buffer) => void (printed += chunk.toString()));
     await waitUntil('the command asks', () => printed.includes('Keep its 2 answers?'));
+    terminal.stdin.write('\n');
+    await waitUntil('the command asks again', () => printed.split('[y/n]').length > 2);
     terminal.stdin.write(`${reply}\n`);
     expect([(await exit)[0], await batches()], printed).toEqual([0, count]);
   }
@@ -219,7 +217,7 @@ it('a folder gives the same rows in each run, and --no-wait leaves none of them 
   const run = (...more: string[]) => corpgrid('batches', 'run', '--model', 'echo', '--each', 'docs', ...more);
   expect(await run('--table', 'docs/first.csv', '--no-wait')).toMatchObject({ code: 0 });
   await waitUntil('the rows are deleted', () => hasLostInput(grid));
-  expect(await run('--table', 'docs/first.csv')).toMatchObject({
+  expect(await run('--table', 'docs/first.csv', '--same-weights')).toMatchObject({
     code: 1,
     stderr: expect.stringContaining('.draft.txt: the file is hidden'),
   });

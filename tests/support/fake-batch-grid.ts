@@ -19,21 +19,21 @@ export const promptOf = (body: Body): string => body.messages?.[0]?.content ?? '
 export function fakeGrid(reply: (body: Body) => object = (body) => said(promptOf(body).toUpperCase()), kind: ModelKind | null = 'chat') {
   const files: string[] = [];
   const batches: Batch[] = [];
-  const grid = { fingerprint: 'one', context: 256, losesResponse: false, reply, files, batches, sent: [] as Body[] };
-  const served = { registrations: undefined as string[] | undefined };
+  const grid = { fingerprint: 'one', context: 256, isIdentified: true, losesResponse: false, reply, files, batches, sent: [] as Body[] };
   /** Without a reply, a question fails the run. */
   const user = { keeps: undefined as boolean | undefined, questions: [] as string[] };
-  const deleted = new Set<string>();
   const store = (lines: object[]): string | null =>
     lines.length === 0 ? null : String(files.push(lines.map((line) => JSON.stringify(line)).join('\n')) - 1);
   const api: TableHost['api'] = {
-    callableModel: async (id) => ({ id, kind, fingerprint: grid.fingerprint, context_length: grid.context, ...served }),
+    callableModel: async (id) => ({
+      id,
+      kind,
+      fingerprint: grid.fingerprint,
+      context_length: grid.context,
+      weights_identified: grid.isIdentified,
+    }),
     addFile: async (form) => ({ id: String(files.push(await (form.get('file') as Blob).text()) - 1) }),
-    async openFile(id) {
-      if (deleted.has(id)) throw new GridError('NOT_FOUND', `No such File object: ${id}`);
-      return new Response(files[Number(id)]);
-    },
-    deleteFile: async (id) => deleted.add(id),
+    openFile: async (id) => new Response(files[Number(id)]),
     batches: async () => ({ data: batches.toReversed() }),
     async createBatch(order) {
       const open = { status: 'in_progress', errors: null, output_file_id: null, error_file_id: null, created_at: 0 };
@@ -48,7 +48,7 @@ export function fakeGrid(reply: (body: Body) => object = (body) => said(promptOf
       const responses = lines.map((line) => {
         const { custom_id, body } = JSON.parse(line) as { custom_id: string; body: Body };
         grid.sent.push(body);
-        const response = { body: grid.reply(body), model_fingerprint: grid.fingerprint, model_registrations: served.registrations };
+        const response = { body: grid.reply(body), model_fingerprint: grid.fingerprint };
         return { custom_id, response, error: null };
       });
       const only = (failed: boolean) => store(responses.filter(({ response }) => 'error' in response.body === failed).reverse());
@@ -79,7 +79,13 @@ export function fakeGrid(reply: (body: Body) => object = (body) => said(promptOf
     await planned.start();
     await planned.finish();
     const bytes = Buffer.concat([...planned.bytes(format)]);
-    return { bytes, text: bytes.toString(), failures: planned.failures(), notes: planned.failureNotes(), stored: planned.stored };
+    return {
+      bytes,
+      text: bytes.toString(),
+      failures: planned.failures(),
+      notes: planned.failureNotes('run it again'),
+      stored: planned.stored,
+    };
   }
-  return Object.assign(grid, { api, served, user, plan, run });
+  return Object.assign(grid, { api, user, plan, run });
 }

@@ -17,12 +17,6 @@ export function calledModel(name: string, found: Pick<FoundModel, 'model' | 'set
 /** Recorded for any name that was not found, because the model may exist later. */
 export const MISSING_MODEL: CalledModel = { name: '', sha256: '', settings: '' };
 
-/** Whether the job has called a model that only its upstream's digest identifies. Agents see a new digest at their next poll. */
-export async function hasPolledModel({ findModel }: Pick<Services, 'findModel'>, { calledModels = [] }: JobRow): Promise<boolean> {
-  for (const { name } of calledModels) if ((await findModel?.(name))?.digest !== undefined) return true;
-  return false;
-}
-
 /** Why the models of an earlier job may now answer otherwise, or null. */
 export async function modelChange({ findModel }: Pick<Services, 'findModel'>, { spec, calledModels }: JobRow): Promise<string | null> {
   if (spec.network?.grid !== true) return null;
@@ -31,7 +25,7 @@ export async function modelChange({ findModel }: Pick<Services, 'findModel'>, { 
     if (sha256 === MISSING_MODEL.sha256) return 'it asked for a model that did not exist';
     const found = await findModel?.(name);
     if (found == null || calledModel(name, found).sha256 !== sha256) return `the model ${name} was replaced or removed`;
-    if (found.registrations !== undefined) return `the grid cannot tell whether the model ${name} still has the same weights`;
+    if (found.hasUnidentifiedWeights === true) return `it called the model ${name}, whose weights the grid cannot identify`;
     if (calledModel(name, found).settings !== settings) return `the settings of the model ${name} changed`;
   }
   return null;

@@ -29,8 +29,6 @@ interface Model {
   readonly name: string;
   readonly size: number;
   readonly digest?: string | undefined;
-  /** False for a cloud model, and for a server that imitates Ollama without showing a file. Their digests say nothing of the weights. */
-  readonly isLocal: boolean;
   readonly trained: number;
   /** Undefined if the server's default applies. */
   readonly configured: number | undefined;
@@ -51,7 +49,6 @@ async function show(http: HttpClient, { name, size, digest }: Pick<Model, 'name'
     name,
     size,
     digest,
-    isLocal: shown.remote_host === undefined && info['general.parameter_count'] !== undefined,
     trained,
     configured: parameter > 0 ? parameter : remote,
     can,
@@ -108,12 +105,11 @@ export async function ollamaModels(http: HttpClient): Promise<ReadonlyMap<string
     );
   const fallback = await defaultContext(http, models);
   return new Map(
-    models.map(({ name, digest, isLocal, trained, configured = fallback, can, listsCapabilities }) => [
+    models.map(({ name, digest, trained, configured = fallback, can, listsCapabilities }) => [
       name,
       {
         kind: 'ollama',
         weights: digest,
-        ...(isLocal && { hasDigest: true }),
         contextSize: Math.min(configured, trained),
         takesImages: listsCapabilities ? can('vision') : undefined,
         canReason: can('thinking'),

@@ -25,10 +25,6 @@ const Card = z.object({
   /** The context size in vLLM and SGLang. A LoRA adapter has none, and names its base model as `parent`. */
   max_model_len: Tokens,
   parent: z.string().optional().catch(undefined),
-  /** Where vLLM has loaded the model from, and what another grid says of its weights. A change starts a new registration. */
-  root: z.unknown().optional(),
-  fingerprint: z.unknown().optional(),
-  registrations: z.unknown().optional(),
   /** The context size in OpenRouter and in Groq. */
   context_length: Tokens,
   context_window: Tokens,
@@ -57,7 +53,6 @@ const Props = z.object({
   bos_token: z.string().catch(''),
   eos_token: z.string().catch(''),
   modalities: z.object({ vision: z.boolean() }).optional(),
-  media_marker: z.string().optional().catch(undefined),
 });
 
 export interface ListedModel extends UpstreamTraits {
@@ -74,12 +69,6 @@ function chatOf(props: z.infer<typeof Props> | null): ModelChat | null {
 /** The template of a model behind llama-server's router, which loads the model for that. @throws ServedError */
 export async function routedTemplate(root: HttpClient, model: string, signal: AbortSignal): Promise<UpstreamTraits['template']> {
   return chatOf(await root.get(`/props?model=${encodeURIComponent(model)}`, Props, signal))?.traits;
-}
-
-/** A text that llama-server chooses at random when it starts. Undefined for other servers, and for its router. */
-export async function processMarker(root: HttpClient, [card]: readonly Card[]): Promise<string | undefined> {
-  if (card?.owned_by !== 'llamacpp' || card.status !== undefined) return undefined;
-  return (await root.get('/props', Props, AbortSignal.timeout(QUERY_TIMEOUT_MS)).catch(() => null))?.media_marker;
 }
 
 async function llamaServerModels(root: HttpClient, cards: readonly Card[]): Promise<ListedModel[]> {

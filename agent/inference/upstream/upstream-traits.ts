@@ -30,8 +30,6 @@ export interface UpstreamTraits {
   readonly vocabularySize?: number | undefined;
   /** Differs between files that have different numbers of parameters or bytes. For Ollama, it is the digest of the model. */
   readonly weights?: string | undefined;
-  /** `weights` is a digest of files that the server itself has. */
-  readonly hasDigest?: true | undefined;
   /** For a reranker of llama-server: it is causal, so its scores are probabilities and not logits. */
   readonly isCausal?: boolean | undefined;
   /** llama-server gives both texts of a pair the same token type, which changes the scores of a BERT reranker. */

@@ -19,8 +19,6 @@ export interface UpstreamOptions {
   readonly traits?: UpstreamTraits;
   /** Aborted when the server has stopped, which ends a running engine. */
   readonly stopped?: AbortSignal;
-  /** The server has failed a request, or could not be reached. */
-  readonly onFailure?: () => void;
   /** Probes have shown whether the hidden template renders tools. */
   readonly onTemplate?: (template: KnownTemplate) => void;
 }
@@ -33,13 +31,7 @@ export function upstream(options: UpstreamOptions): StartEngine {
     traits = { ...traits, template };
     options.onTemplate?.(template);
   }
-  return (events: EngineEvents) => {
-    const onMessage: EngineEvents['onMessage'] = (message) => {
-      if (message.type === 'ended' && message.end.outcome === 'failed' && message.end.code === 'UPSTREAM') options.onFailure?.();
-      events.onMessage(message);
-    };
-    return serveEngine(options.host, { ...events, onMessage }, (onExit) => createBackend({ ...options, onTemplate }, traits, onExit));
-  };
+  return (events: EngineEvents) => serveEngine(options.host, events, (onExit) => createBackend({ ...options, onTemplate }, traits, onExit));
 }
 
 function createBackend(

@@ -103,7 +103,7 @@ export function batchCommands(program: Command): void {
     .option('--query <text>', 'query of a reranker')
     .option('--truncate', 'embed or rerank the start of a text that is longer than the context')
     .option('--same-weights', 'keep earlier answers without a question if the grid cannot identify the model’s weights')
-    .option('--ask-again', 'discard all earlier answers, also for later runs')
+    .option('--ask-again', 'discard the earlier answers of these rows, also for later runs')
     .option('--limit <n>', 'ask only about the first rows')
     .option('--max-tokens <n>', 'longest answer, including its reasoning (default: 1024)')
     .option('--table <file>', 'write the table with the answers to this CSV or JSONL file (default: stdout)')

@@ -1,7 +1,6 @@
 import { createReadStream, existsSync, realpathSync, statSync } from 'node:fs';
 import path from 'node:path';
 import { Readable } from 'node:stream';
-import { isDeepStrictEqual } from 'node:util';
 
 import { CLI } from '#bin/terminal/cli-name.ts';
 import { canAsk, confirm } from '#bin/terminal/confirm.ts';
@@ -74,7 +73,7 @@ async function readAnswers(file: string | null): Promise<StoredAnswers> {
       head ??= JSON.parse(lines.shift() ?? '') as typeof head;
       for (const line of lines) answers.set(...(JSON.parse(line) as [string, string]));
     }
-    return head === undefined ? NO_ANSWERS : { batches: [...head.batches], revisions: { ...head.revisions }, answers };
+    return head === undefined ? NO_ANSWERS : { batches: [...head.batches], newest: head.newest, answers };
   } catch {
     throw badFlag('--table', `${file} does not have the answers of an earlier run`, 'move it away, or name another table');
   }
@@ -91,7 +90,7 @@ async function saveAnswers(file: string | null, { answers, ...head }: StoredAnsw
 
 async function keepsAnswers(cause: string, answers: string): Promise<boolean> {
   if (canAsk()) note(`${cause}.`);
-  const isKept = canAsk() ? await confirm(`Keep its ${answers}? Otherwise all rows are asked again.`) : null;
+  const isKept = canAsk() ? await confirm(`Keep its ${answers}? Otherwise all rows are asked again.`, null) : null;
   if (isKept !== null) return isKept;
   throw new GridError('CONFLICT', cause, { fix: `add --same-weights to keep its ${answers}, or --ask-again to ask about all rows again` });
 }
@@ -131,10 +130,7 @@ export async function runOnTable(options: TableOptions): Promise<void> {
       if (stored.answers.size === 0) await saveAnswers(answersFile, stored, answerReaders());
       try {
         await planned.start();
-        const { revisions } = planned.stored;
-        // The discarded answers must stay so, even if this run never ends.
-        if (!isDeepStrictEqual(revisions, stored.revisions)) await saveAnswers(answersFile, { ...stored, revisions }, answerReaders());
-        if (options.wait || planned.batches.length === 0) await planned.finish();
+        if (options.wait) await planned.finish();
       } catch (error) {
         progress.end();
         if (!planned.batches.every(hasEnded)) note(wayBack(planned, options));
@@ -145,10 +141,7 @@ export async function runOnTable(options: TableOptions): Promise<void> {
     if (!options.wait && run.batches.length > 0) return printResult(options, summaryOf(run), wayBack(run, options));
     async function onSaved({ edited }: MovedAside): Promise<void> {
       // A trial on the first rows must not drop the answers of the others.
-      const kept =
-        limit === undefined
-          ? run.stored
-          : { ...run.stored, batches: stored.batches, answers: new Map([...stored.answers, ...run.stored.answers]) };
+      const kept = limit === undefined ? run.stored : run.storedWithOthers;
       if (answersFile !== null && edited !== undefined && existsSync(answersFile)) {
         const copy = path.join(edited.folder, path.basename(answersFile));
         await saveFile(copy, createReadStream(answersFile), '--table', readersOf([answersFile], copy));
@@ -160,24 +153,32 @@ export async function runOnTable(options: TableOptions): Promise<void> {
   });
 }
 
-function wayBack({ batches }: TableRun, { askAgain }: TableOptions): string {
-  const cancel = batches.map(({ id }) => `\`${CLI} batches cancel ${id}\``).join(' and ');
-  const command = askAgain === true ? 'this command without --ask-again' : 'this command';
-  return `the grid continues the work: repeat ${command} to get the table, or stop it with ${cancel}`;
+/** How the user continues this run, also without a terminal. */
+function repetition({ optionToContinue: needed }: TableRun, { askAgain, sameWeights }: TableOptions): string {
+  const given = askAgain === true ? '--ask-again' : sameWeights === true ? '--same-weights' : undefined;
+  if (needed === given) return 'repeat this command';
+  if (needed === undefined) return `repeat this command without ${given}`;
+  return `repeat this command with ${needed}${given === undefined ? '' : ` instead of ${given}`}`;
+}
+
+function wayBack(run: TableRun, options: TableOptions): string {
+  const cancel = run.batches.map(({ id }) => `\`${CLI} batches cancel ${id}\``).join(' and ');
+  return `the grid continues the work: ${repetition(run, options)} to get the table, or stop it with ${cancel}`;
 }
 
 function summaryOf({ rows, counts, batches }: TableRun): object {
   return { rows, ...counts, batches: batches.map(({ id }) => id) };
 }
 
-function report(run: TableRun, { table = TO_STDOUT, json, maxTokens = DEFAULT_MAX_TOKENS }: TableOptions, moved: MovedAside): void {
+function report(run: TableRun, options: TableOptions, moved: MovedAside): void {
+  const { table = TO_STDOUT, json, maxTokens = DEFAULT_MAX_TOKENS } = options;
   const failures = run.failures();
   if (json === true) printJson({ table: path.resolve(table), ...summaryOf(run), failed: failures.length, edited: moved.edited });
   const reused = run.counts.reused === 0 ? '' : ` (${counted(run.counts.reused, 'answer')} reused)`;
   note(`${run.rows - failures.length} of ${counted(run.rows, 'row')} answered${table === TO_STDOUT ? '' : ` in ${table}`}${reused}`);
   for (const line of movedLines(moved)) note(line);
   if (failures.length === 0) return;
-  for (const line of run.failureNotes()) note(`  ${line}`);
+  for (const line of run.failureNotes(repetition(run, options))) note(`  ${line}`);
   if (failures.some(({ code }) => code === CUT)) note(`Some answers need more tokens. Add --max-tokens ${4 * maxTokens}`);
   process.exitCode = EXIT.failed;
 }

@@ -14,10 +14,8 @@ export interface ModelObject {
   readonly owned_by: string;
   /** Changes with the model's file, and with the settings that influence its answers. */
   readonly fingerprint: string;
-  /** Only if the grid cannot identify the weights: an id for each server of the model, which changes when the grid sees it restart. */
-  readonly registrations?: readonly string[];
-  /** Only if upstreams report a digest of the weights. It is as old as their agents' last poll. */
-  readonly digest?: string;
+  /** False if the grid does not provide the weights. They may then change while the fingerprint stays the same. */
+  readonly weights_identified: boolean;
   /** The tokens of prompt and completion together. Null if the model's server has not reported them. */
   readonly context_length: number | null;
   /** Null if no device has reported it, and no admin has set it. */
@@ -41,8 +39,7 @@ export function modelObject(name: string, { model, createdAt, kind, ...found }: 
     created: Math.floor(createdAt / 1_000),
     owned_by: 'corpgrid',
     fingerprint: fingerprintOf({ model, ...found }),
-    ...(found.registrations && { registrations: found.registrations }),
-    ...(found.digest !== undefined && { digest: found.digest }),
+    weights_identified: found.hasUnidentifiedWeights !== true,
     context_length: knownContext({ model, ...found }) ?? null,
     kind: kind ?? null,
     input_modalities: kind === 'transcription' ? ['audio'] : listsImages(found) ? ['text', 'image'] : ['text'],

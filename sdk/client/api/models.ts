@@ -31,17 +31,15 @@ export interface CallableModel {
   readonly id: string;
   readonly kind: ModelKind | null;
   readonly fingerprint: string;
-  /** Only if the grid cannot identify the weights: an id for each server of the model, which changes when the grid sees it restart. */
-  readonly registrations?: readonly string[] | undefined;
-  /** Only if upstreams report a digest of the weights. It is as old as their agents' last poll. */
-  readonly digest?: string | undefined;
+  /** If false, the weights may change while the fingerprint stays the same. */
+  readonly weights_identified: boolean;
   readonly context_length: number | null;
 }
 
 const batch = (id: string): string => `/v1/batches/${encodeURIComponent(id)}`;
 
 /** Models, and the OpenAI-compatible routes that use them. */
-export function modelRoutes({ call }: RouteCalls, { get, post, postSlow, open, remove }: Verbs) {
+export function modelRoutes({ call }: RouteCalls, { get, post, postSlow, open }: Verbs) {
   return {
     models: () => call('GET /api/models'),
     /** By name or alias. */
@@ -80,7 +78,6 @@ export function modelRoutes({ call }: RouteCalls, { get, post, postSlow, open, r
     completionReceipt: (id: string) => call('GET /api/receipts/:id', { params: { id } }),
     addFile: (form: FormData) => postSlow<{ id: string }>('/v1/files', form),
     openFile: (id: string) => open({ path: `/v1/files/${encodeURIComponent(id)}/content` }),
-    deleteFile: (id: string) => remove<object>(`/v1/files/${encodeURIComponent(id)}`),
     createBatch: (order: { input_file_id: string; endpoint: string; completion_window: string; metadata?: object }) =>
       post<Batch>('/v1/batches', order),
     batches: (limit: number) => get<{ data: Batch[] }>('/v1/batches', { limit }),

@@ -1,13 +1,10 @@
-import { UPSTREAM_NOTICE_MS } from '#contract/inference/models.ts';
-
-import type { CallableModel } from '../api/models.ts';
 import { listed } from '../pack/amounts.ts';
 import type { Packing } from '../pack/packing.ts';
 import { readWhole } from '../pack/read-lines.ts';
 import { badFlag } from '../run-flags/units.ts';
 import { readInputTable, sourceOf, type TableSource } from './input-table.ts';
 import { placeholdersOf, type QuestionFlags, questionsOf, rowFiller } from './questions.ts';
-import { batchesOf, digestOf, NO_ANSWERS, type TableHost, TableRun } from './table-run.ts';
+import { digestOf, NO_ANSWERS, type TableHost, TableRun } from './table-run.ts';
 
 export interface TableFlags extends TableSource, Omit<QuestionFlags, 'prompt'> {
   readonly model: string;
@@ -15,20 +12,10 @@ export interface TableFlags extends TableSource, Omit<QuestionFlags, 'prompt'> {
   /** The path of a JSON Schema. */
   readonly schema?: string | undefined;
   readonly limit?: number | undefined;
-  /** The user states that the model's server has kept its weights, and keeps them through its restarts. */
+  /** Keeps earlier answers without a question, although the grid cannot identify the model's weights. */
   readonly sameWeights?: boolean | undefined;
-  /** Discards all earlier answers, also for later runs. */
+  /** Discards the earlier answers of these rows, also for later runs. */
   readonly askAgain?: boolean | undefined;
-}
-
-/** The model once its agents have read its digest again. A script may have replaced the weights a moment ago. */
-function afterNextPoll({ api, follow, onProgress }: TableHost, name: string): Promise<CallableModel> {
-  const until = performance.now() + UPSTREAM_NOTICE_MS;
-  onProgress('checking whether the model’s server has changed');
-  return follow(
-    () => api.callableModel(name),
-    () => performance.now() >= until,
-  );
 }
 
 /**
@@ -42,16 +29,14 @@ export async function planTable(host: TableHost, packing: Packing, given: TableF
   if ([csv, jsonl, each].filter((source) => source !== undefined).length !== 1)
     throw badFlag('--model', 'a model needs exactly one source of rows', 'give --csv FILE, --jsonl FILE or --each PATTERN');
   const flags = { ...given, prompt: given.prompt ?? (each === undefined ? '' : '{text}') };
-  const tableOf = ({ fingerprint }: CallableModel): string => digestOf(fingerprint, flags.prompt, csv ?? jsonl ?? each?.[0]);
-  let model = await host.api.callableModel(given.model);
-  if (model.digest !== undefined && (stored.answers.size > 0 || (await batchesOf(host, tableOf(model))).length > 0))
-    model = await afterNextPoll(host, given.model);
+  const model = await host.api.callableModel(given.model);
   const schemaText = schema && (await readWhole(await sourceOf(packing, schema, '--schema'))).lines.join('');
   const questions = questionsOf(model, flags, schemaText);
   const table = await readInputTable(packing, given, placeholdersOf(flags));
   const places = table.rows.map(({ where }) => where);
   const name = csv ?? jsonl ?? listed(places, 1);
-  const metadata = { table: tableOf(model), model: model.id, name: name.slice(0, 200) };
+  const digest = digestOf(model.fingerprint, flags.prompt, csv ?? jsonl ?? each?.[0]);
+  const metadata = { table: digest, model: model.id, name: name.slice(0, 200) };
   const fillerOf = rowFiller(table, flags, questions);
   return new TableRun(host, {
     model,

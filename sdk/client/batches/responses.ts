@@ -4,7 +4,7 @@ import type { GridApi } from '../grid-api.ts';
 import { counted, listed } from '../pack/amounts.ts';
 import { readLines } from '../pack/read-lines.ts';
 
-/** Writes and reads the files of batches, and describes their failures. */
+/** Reads the files of batches, and describes their failures. */
 
 /** The fields of a response that the clients read, for all endpoints. */
 export interface ResponseBody {
@@ -24,11 +24,7 @@ export interface ResponseBody {
 /** A line of an output file or an error file. A request that never ran has no `response`. */
 export interface ResponseLine {
   readonly custom_id: string;
-  readonly response: {
-    readonly body: ResponseBody;
-    readonly model_fingerprint?: string;
-    readonly model_registrations?: readonly string[];
-  } | null;
+  readonly response: { readonly body: ResponseBody; readonly model_fingerprint?: string } | null;
   readonly error: ResponseBody['error'];
 }
 
@@ -40,14 +36,6 @@ export interface Failure {
 }
 
 const MAX_REASONS = 5;
-
-/** Returns the file's id. */
-export async function uploadFile(api: Pick<GridApi, 'addFile'>, name: string, lines: string[]): Promise<string> {
-  const form = new FormData();
-  form.set('purpose', 'batch');
-  form.set('file', new Blob(lines), name);
-  return (await api.addFile(form)).id;
-}
 
 /** Yields the lines of a file of the grid as JSON, and nothing if the id is null. @throws GridError UNREACHABLE if the download breaks */
 export async function* linesOfFile<Line>(api: Pick<GridApi, 'openFile'>, id: string | null): AsyncGenerator<Line> {

@@ -10,16 +10,14 @@ import type { InputTable } from './input-table.ts';
 import { freeNames, tableBytes, type TableFormat } from './output-table.ts';
 import { hasEnded, problemLines, progressMeter } from './progress.ts';
 import { answerOf, DEFAULT_COLUMN, type Question, type Questions, type rowFiller } from './questions.ts';
-import { type Failure, failureLines, failureOf, linesOfFile, type ResponseLine, uploadFile } from './responses.ts';
-import { WeightsCheck, type WeightsHost } from './weights-check.ts';
+import { type Failure, failureLines, failureOf, linesOfFile, type ResponseLine } from './responses.ts';
 
 /**
  * Asks a model about each row of a table, for the CLI and the web UI: `planTable`, then `start`, `finish` and `bytes`.
  *
  * A request's `custom_id` is a hash of the model's fingerprint and the request, so equal rows are sent once, and an answer is valid wherever
  * it is found: in what the caller has stored, or in an earlier batch. Those batches are recognized by a digest in their metadata.
- * A `WeightsCheck` decides whether answers still count if the grid cannot identify the model's weights. If they do not, the table gets a
- * new revision, which is part of the hash.
+ * They are read newest first. One with `ask_again` in its metadata supersedes the older answers to its own requests, even where it fails.
  */
 
 /** What a caller may keep for the next run. */
@@ -28,14 +26,18 @@ export interface StoredAnswers {
   readonly batches: readonly string[];
   /** By `custom_id`. */
   readonly answers: ReadonlyMap<string, string>;
-  /** By a model's fingerprint: when the user last had all rows asked again, in ms since 1970. */
-  readonly revisions: Readonly<Record<string, number>>;
+  /** The newest batch, of any table, that their run knew. Later batches take precedence over these answers. */
+  readonly newest?: string | undefined;
 }
 
-export const NO_ANSWERS: StoredAnswers = { batches: [], answers: new Map(), revisions: {} };
+export const NO_ANSWERS: StoredAnswers = { batches: [], answers: new Map() };
 
-export interface TableHost extends WeightsHost {
-  readonly api: WeightsHost['api'] & Pick<GridApi, 'createBatch' | 'batches' | 'batch'>;
+export interface TableHost {
+  readonly api: Pick<GridApi, 'callableModel' | 'addFile' | 'openFile' | 'createBatch' | 'batches' | 'batch'>;
+  /** Repeats `poll` until `isOver`, also through an outage of the grid. */
+  readonly follow: <T>(poll: () => Promise<T>, isOver: (state: T) => boolean) => Promise<T>;
+  /** False asks about all rows again. It throws if nobody can be asked. @param answers such as "3 answers" */
+  readonly keepsAnswers: (cause: string, answers: string) => Promise<boolean>;
   readonly onProgress: (text: string) => void;
 }
 
@@ -49,10 +51,15 @@ type Problem = Omit<Failure, 'where'>;
 
 export const digestOf = (...parts: unknown[]): string => sha256Of(Buffer.from(JSON.stringify(parts))).slice(0, 32);
 
-/** The latest batches of a table, by the digest in their metadata. */
-export async function batchesOf({ api }: TableHost, table: string): Promise<Batch[]> {
-  const { data } = await api.batches(SEARCHED_BATCHES);
-  return data.filter(({ metadata }) => metadata?.['table'] === table);
+const asksAgain = ({ metadata }: Batch): boolean => metadata?.['ask_again'] === 'true';
+const supersedes = (batch: Batch): boolean => asksAgain(batch) && batch.status !== 'cancelled';
+
+/** A running batch of an earlier run. */
+interface Joinable {
+  readonly batch: Batch;
+  /** Its requests that allow enough tokens, and are not superseded. */
+  readonly ids: readonly string[];
+  readonly size: number;
 }
 
 interface Plan {
@@ -76,28 +83,22 @@ export class TableRun {
   readonly #host: TableHost;
   readonly #plan: Plan;
   /** For each row, the ids of its questions, or why it is not sent. */
-  #rows: (readonly string[] | string)[] = [];
+  readonly #rows: (readonly string[] | string)[];
   /** The first row and the question of each id. */
   readonly #requests = new Map<string, readonly [row: number, question: Question]>();
   readonly #answers = new Map<string, string>();
   readonly #problems = new Map<string, Problem>();
   readonly #collected = new Set<string>();
-  readonly #weights: WeightsCheck;
-  #revision = 0;
+  /** The requests whose older answers do not count. It grows while the earlier batches are read. */
+  readonly #superseded = new Set<string>();
+  /** The requests that this run takes from each batch that it has joined. */
+  readonly #joined = new Map<string, ReadonlySet<string>>();
+  #newest: string | undefined;
+  #askingAgain: 'no' | 'sending' | 'sent' = 'no';
 
   constructor(host: TableHost, plan: Plan) {
     this.#host = host;
     this.#plan = plan;
-    this.#weights = new WeightsCheck(host, plan.model, plan.sameWeights);
-  }
-
-  /** Identifies the requests, and forgets all that belongs to another revision. */
-  #setRevision(revision: number): void {
-    const plan = this.#plan;
-    this.#revision = revision;
-    this.batches = [];
-    this.counts.reused = 0;
-    for (const known of [this.#requests, this.#answers, this.#problems, this.#collected]) known.clear();
     this.#rows = plan.table.rows.map(({ problem, isBlank }, row) => {
       if (isBlank === true) return [];
       const fill = plan.fillerOf(row);
@@ -106,7 +107,7 @@ export class TableRun {
         const texts: string[] = [];
         const body = question.body((template) => (texts[texts.length] = fill(template)));
         if (texts.includes('')) return NO_TEXT;
-        const id = digestOf(plan.model.fingerprint, revision, plan.truncatedAt, body);
+        const id = digestOf(plan.model.fingerprint, plan.truncatedAt, body);
         if (!this.#requests.has(id)) this.#requests.set(id, [row, question]);
         return id;
       });
@@ -114,67 +115,91 @@ export class TableRun {
   }
 
   get rows(): number {
-    return this.#plan.table.rows.length;
+    return this.#rows.length;
+  }
+
+  /** The option with which the next run continues this one without a question. */
+  get optionToContinue(): '--same-weights' | '--ask-again' | undefined {
+    // Requests that were never sent, or whose batch was given up, would get their earlier answers back.
+    const isGivenUp = this.batches.some((batch) => asksAgain(batch) && ['failed', 'cancelled'].includes(batch.status));
+    if (this.#askingAgain === 'sending' || isGivenUp) return '--ask-again';
+    return this.#plan.model.weights_identified ? undefined : '--same-weights';
   }
 
   /** Collects earlier answers, joins the running batches that have missing ones, and submits the rest. @throws what `keepsAnswers` throws */
   async start(): Promise<void> {
-    const { api, follow } = this.#host;
-    const { model, stored, askAgain, metadata } = this.#plan;
-    const earlier = await this.#retry(() => batchesOf(this.#host, metadata.table));
-    const revisions = earlier.map((batch) => Number(batch.metadata?.['revision']) || 0);
-    this.#setRevision(Math.max(stored.revisions[model.fingerprint] ?? 0, ...revisions));
+    const { model, sameWeights, askAgain } = this.#plan;
     if (askAgain) return this.#askAgain();
-    for (const [id, answer] of stored.answers) if (this.#requests.has(id)) this.#answers.set(id, answer);
-    if (this.#answers.size > 0) this.#weights.usesStored();
-    const isAllKept = this.#answers.size === stored.answers.size;
-    const running: Batch[] = [];
-    for (const found of earlier) {
-      const batch = found.status === 'cancelling' ? await follow(() => api.batch(found.id), hasEnded) : found;
-      if (!hasEnded(batch)) running.push(batch);
-      else if (isAllKept && stored.batches.includes(batch.id)) this.#collected.add(batch.id);
-      // Its files may have been deleted. The requests are then sent again.
-      else if (this.#answers.size < this.#requests.size) await this.#retry(() => this.#collectEarlier(batch)).catch(() => {});
-    }
-    const inputs = new Map<Batch, string[]>();
-    for (const batch of this.#answers.size < this.#requests.size ? running : []) {
-      // A batch that has ended since has lost its input.
-      const collect = async (): Promise<void> => this.#collectEarlier(await api.batch(batch.id));
-      await this.#retry(async () => inputs.set(batch, await this.#usableIds(batch))).catch(() => this.#retry(collect).catch(() => {}));
-    }
-    if (!(await this.#weights.keeps(this.#answers.size))) return this.#askAgain();
+    const running = await this.#readEarlier();
     const missing = new Set([...this.#requests.keys()].filter((id) => !this.#answers.has(id)));
-    this.counts.reused = this.#answers.size;
-    for (const [batch, ids] of inputs) this.#join(batch, ids, missing);
+    for (const joinable of running) this.#join(joinable, missing);
     this.#problems.clear();
+    const earlier = this.#requests.size - missing.size;
+    if (earlier > 0 && !model.weights_identified && !sameWeights) {
+      const cause = `The grid cannot tell whether ${model.id} still has the weights of an earlier run`;
+      if (!(await this.#host.keepsAnswers(cause, counted(earlier, 'answer')))) return this.#askAgain();
+    }
+    this.counts.reused = this.#answers.size;
+    this.batches = running.map(({ batch }) => batch).filter(({ id }) => this.#joined.has(id));
     await this.#send(missing);
   }
 
   async #askAgain(): Promise<void> {
-    // The time orders revisions that were made without knowing of each other.
-    this.#setRevision(Math.max(Date.now(), this.#revision + 1));
+    this.#answers.clear();
+    this.#collected.clear();
+    this.#askingAgain = 'sending';
     await this.#send(new Set(this.#requests.keys()));
+    this.#askingAgain = 'sent';
+  }
+
+  /** Takes the newest answer to each request, and returns the batches that still run. */
+  async #readEarlier(): Promise<Joinable[]> {
+    const { stored, metadata } = this.#plan;
+    const { data: listed } = await this.#retry(() => this.#host.api.batches(SEARCHED_BATCHES));
+    this.#newest = listed[0]?.id;
+    const known = listed.findIndex(({ id }) => id === stored.newest);
+    const isAllKept = [...stored.answers.keys()].every((id) => this.#requests.has(id));
+    const running: Joinable[] = [];
+    for (const source of listed.map((batch): Batch | 'stored' => batch).toSpliced(known < 0 ? listed.length : known, 0, 'stored')) {
+      if (source === 'stored') {
+        for (const [id, answer] of stored.answers)
+          if (this.#requests.has(id) && !this.#answers.has(id) && !this.#superseded.has(id)) this.#answers.set(id, answer);
+      } else if (source.metadata?.['table'] !== metadata.table) continue;
+      else if (isAllKept && stored.batches.includes(source.id)) this.#collected.add(source.id);
+      // Its files may have been deleted. The requests are then sent again.
+      else if (this.#answers.size < this.#requests.size) running.push(...(await this.#read(source).catch(() => [])));
+    }
+    return running;
+  }
+
+  /** Collects an earlier batch that has ended, and returns one that runs. */
+  async #read(listed: Batch): Promise<Joinable[]> {
+    const { api, follow } = this.#host;
+    let batch = listed.status === 'cancelling' ? await follow(() => api.batch(listed.id), hasEnded) : listed;
+    if (!hasEnded(batch)) {
+      const joinable = await this.#retry(() => this.#readInput(listed)).catch(() => null);
+      if (joinable !== null) return [joinable];
+      // A batch that has ended since has lost its input.
+      batch = await this.#retry(() => api.batch(listed.id));
+    }
+    const ids = await this.#retry(() => this.#collect(batch, (id) => !this.#superseded.has(id)));
+    if (supersedes(batch)) for (const id of ids) this.#superseded.add(id);
+    return [];
   }
 
   async #send(ids: ReadonlySet<string>): Promise<void> {
     for (const lines of this.#parts(ids)) {
       this.#host.onProgress(`sending ${counted(ids.size, 'request')}`);
-      this.batches = [...this.batches, await this.#submit(lines)];
+      const batch = await this.#submit(lines);
+      this.batches = [...this.batches, batch];
+      this.#newest = batch.id;
       this.counts.sent += lines.length;
     }
   }
 
-  /** Waits for the batches, and collects their answers and failures. They then count as delivered. @throws what `keepsAnswers` throws */
+  /** Waits for the batches, and collects their answers and failures. */
   async finish(): Promise<void> {
-    while (this.batches.length > 0) {
-      await this.#wait();
-      if (await this.#weights.keeps(this.#answers.size)) break;
-      await this.#askAgain();
-    }
-    await this.#weights.deliver();
-  }
-
-  async #wait(): Promise<void> {
+    if (this.batches.length === 0) return;
     const { api, follow, onProgress } = this.#host;
     const describe = progressMeter();
     const poll = async (): Promise<boolean> => {
@@ -183,20 +208,19 @@ export class TableRun {
       return this.batches.every(hasEnded);
     };
     await follow(poll, (isOver) => isOver);
-    await this.#weights.waitedFor(this.batches);
-    for (const batch of this.batches) {
-      await this.#retry(() => this.#collect(batch));
-      await this.#retry(async () => {
-        for await (const line of linesOfFile<ResponseLine>(api, batch.error_file_id)) this.#problems.set(line.custom_id, failureOf(line));
-      });
-    }
+    for (const batch of this.batches) await this.#retry(() => this.#collect(batch, (id) => this.#joined.get(batch.id)?.has(id) ?? true));
   }
 
   /** The answers of this run's rows. */
   get stored(): StoredAnswers {
-    const { stored, model } = this.#plan;
-    const revisions = { ...stored.revisions, ...(this.#revision > 0 && { [model.fingerprint]: this.#revision }) };
-    return { batches: [...this.#collected], answers: this.#answers, revisions };
+    return { batches: [...this.#collected], answers: this.#answers, newest: this.#newest };
+  }
+
+  /** Also has the stored answers of other rows. Later batches may have superseded those, so `newest` stays. */
+  get storedWithOthers(): StoredAnswers {
+    const { stored } = this.#plan;
+    const others = [...stored.answers].filter(([id]) => !this.#requests.has(id));
+    return { ...stored, answers: new Map([...others, ...this.#answers]) };
   }
 
   /** One for each row that lacks an answer. */
@@ -207,15 +231,15 @@ export class TableRun {
     });
   }
 
-  /** Says why rows have failed, and what to do. Empty if none has. */
-  failureNotes(): string[] {
+  /** Says why rows have failed, and what to do. Empty if none has. @param repeat how the user continues this run */
+  failureNotes(repeat: string): string[] {
     const { id, kind } = this.#plan.model;
     const failures = this.failures();
     const notes = failureLines(failures);
     if (notes.length === 0) return [];
     if (!generatesText(kind ?? undefined) && failures.some(({ code }) => code === 'context_length_exceeded'))
       notes.push('to use only the start of a long text, add --truncate, or choose "Truncate long texts" in the form');
-    notes.push(`the column "${this.#addedNames().at(-1)}" has each reason. A second run sends only new and failed rows`);
+    notes.push(`the column "${this.#addedNames().at(-1)}" has each reason. To try the failed rows again, ${repeat}`);
     if (
       kind === null &&
       // Nobody asks an embedding model questions, and these codes are about a row.
@@ -279,23 +303,15 @@ export class TableRun {
     return this.#host.follow(request, () => true);
   }
 
-  async #collectEarlier(batch: Batch): Promise<void> {
-    const before = this.#answers.size;
-    try {
-      await this.#collect(batch);
-    } finally {
-      // A broken download has added answers too.
-      if (this.#answers.size > before) await this.#weights.uses(batch);
-    }
-  }
-
-  async #collect(batch: Batch): Promise<void> {
+  /** Takes the answers and failures of an ended batch. Returns all its ids. */
+  async #collect(batch: Batch, isUsable: (id: string) => boolean): Promise<string[]> {
+    const { api } = this.#host;
     const { fingerprint } = this.#plan.model;
-    let hasOthers = false;
-    for await (const { custom_id: id, response } of linesOfFile<ResponseLine>(this.#host.api, batch.output_file_id)) {
+    const ids: string[] = [];
+    for await (const { custom_id: id, response } of linesOfFile<ResponseLine>(api, batch.output_file_id)) {
+      ids.push(id);
       const [, question] = this.#requests.get(id) ?? [];
-      hasOthers ||= question === undefined;
-      if (question === undefined || this.#answers.has(id)) continue;
+      if (question === undefined || this.#answers.has(id) || !isUsable(id)) continue;
       const isOther = (response?.model_fingerprint ?? fingerprint) !== fingerprint;
       const answer = isOther
         ? { reason: 'the model or its settings were changed during the run' }
@@ -303,29 +319,37 @@ export class TableRun {
       if (typeof answer !== 'string') this.#problems.set(id, answer);
       else if (question.cells(answer) === undefined)
         this.#problems.set(id, { reason: 'the answer is not a JSON object with only the fields of the schema' });
-      else {
-        this.#answers.set(id, answer);
-        this.#weights.saw(response?.model_registrations);
-      }
+      else this.#answers.set(id, answer);
     }
-    if (!hasOthers && hasEnded(batch)) this.#collected.add(batch.id);
-  }
-
-  /** The requests of a running batch that allow enough tokens. */
-  async #usableIds(batch: Batch): Promise<string[]> {
-    const { limits } = this.#plan.questions;
-    const ids: string[] = [];
-    const lines = linesOfFile<{ custom_id: string; body: Questions['limits'] }>(this.#host.api, batch.input_file_id);
-    for await (const { custom_id: id, body } of lines) if ((body.max_tokens ?? 0) >= (limits.max_tokens ?? 0)) ids.push(id);
+    for await (const line of linesOfFile<ResponseLine>(api, batch.error_file_id)) {
+      ids.push(line.custom_id);
+      if (isUsable(line.custom_id)) this.#problems.set(line.custom_id, failureOf(line));
+    }
+    // The next run must read the failures of a superseding batch again, or it would take older answers.
+    const covered = supersedes(batch) ? this.#answers : this.#requests;
+    if (hasEnded(batch) && ids.every((id) => covered.has(id))) this.#collected.add(batch.id);
     return ids;
   }
 
+  async #readInput(batch: Batch): Promise<Joinable> {
+    const { limits } = this.#plan.questions;
+    const all: string[] = [];
+    const ids: string[] = [];
+    const lines = linesOfFile<{ custom_id: string; body: Questions['limits'] }>(this.#host.api, batch.input_file_id);
+    for await (const { custom_id: id, body } of lines) {
+      all.push(id);
+      if ((body.max_tokens ?? 0) >= (limits.max_tokens ?? 0) && !this.#superseded.has(id)) ids.push(id);
+    }
+    if (supersedes(batch)) for (const id of all) this.#superseded.add(id);
+    return { batch, ids, size: all.length };
+  }
+
   /** A batch delivers only at its end, so one that mostly has other requests is not worth the wait. */
-  #join(batch: Batch, ids: readonly string[], missing: Set<string>): void {
+  #join({ batch, ids, size }: Joinable, missing: Set<string>): void {
     const useful = ids.filter((id) => missing.has(id));
-    if (useful.length === 0 || useful.length < ids.length / 2) return;
+    if (useful.length === 0 || useful.length < size / 2) return;
     for (const id of useful) missing.delete(id);
-    this.batches = [...this.batches, batch];
+    this.#joined.set(batch.id, new Set(useful));
   }
 
   /** The lines of each batch. The questions about one row are neighbours. */
@@ -355,19 +379,21 @@ export class TableRun {
   async #submit(lines: string[]): Promise<Batch> {
     const { api } = this.#host;
     const { questions, metadata } = this.#plan;
-    const id = await this.#retry(() => uploadFile(api, 'requests.jsonl', lines));
+    const form = new FormData();
+    form.set('purpose', 'batch');
+    form.set('file', new Blob(lines), 'requests.jsonl');
+    const { id } = await this.#retry(() => api.addFile(form));
     const order = {
       input_file_id: id,
       endpoint: questions.endpoint,
       completion_window: '24h',
-      metadata: { ...metadata, ...(await this.#weights.newMarker()), revision: String(this.#revision), delete_input: 'true' },
+      metadata: { ...metadata, ...(this.#askingAgain !== 'no' && { ask_again: 'true' }), delete_input: 'true' },
     };
     let tries = 0;
     return this.#retry(async () => {
       // A coordinator may have created the batch before it failed.
-      const created =
-        tries++ === 0 ? undefined : (await batchesOf(this.#host, this.#plan.metadata.table)).find((batch) => batch.input_file_id === id);
-      return created ?? api.createBatch(order);
+      const listed = tries++ === 0 ? [] : (await api.batches(SEARCHED_BATCHES)).data;
+      return listed.find((batch) => batch.input_file_id === id) ?? api.createBatch(order);
     });
   }
 }

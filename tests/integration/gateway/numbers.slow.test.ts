@@ -248,7 +248,7 @@ describe('the list of models', () => {
     const kinds = { vectors: 'embeddings', scores: 'rerank', templated: 'rerank', base: 'text', chat: 'chat' };
     expect(Object.fromEntries(data.map(({ id, kind }) => [id, kind]))).toEqual(kinds);
     expect((await call(grid.url, 'GET', '/v1/models/chat', { key })).body).toEqual({
-      id: 'chat', object: 'model', created: expect.any(Number), owned_by: 'corpgrid', fingerprint: expect.any(String), context_length: CONTEXT, kind: 'chat', input_modalities: ['text'],
+      id: 'chat', object: 'model', created: expect.any(Number), owned_by: 'corpgrid', fingerprint: expect.any(String), weights_identified: expect.any(Boolean), context_length: CONTEXT, kind: 'chat', input_modalities: ['text'],
     }); // prettier-ignore
   });
 });

@@ -58,7 +58,7 @@ const runner = {
       await run.start();
       await run.finish();
       const content = new Blob(Array.from(run.bytes(format), (bytes) => new Uint8Array(bytes)));
-      const notes = [...run.failureNotes(), ...packing.warnings];
+      const notes = [...run.failureNotes('run the form again'), ...packing.warnings];
       return { content, rows: run.rows, failed: run.failures().length, reused: run.counts.reused, notes };
     });
   },

@@ -1,4 +1,3 @@
-import type { FoundModel } from '#actors/model-pool/model-pool.protocol.ts';
 import { ASK } from '#actors/ask-deadlines.ts';
 import type { Lane } from '#actors/generation/generation-args.ts';
 import type { Principal } from '#actors/tenant/tenant.protocol.ts';
@@ -152,18 +151,12 @@ export class LineRunner {
     const { customId, model, before, response } = await running.guard.step(async () => {
       const { custom_id: id, body } = await input.read(line);
       if (running.models.has(body['model'])) this.#models.add(String(body['model']));
-      const known = { customId: id, model: body['model'], before: await this.#find(body['model']) };
+      const known = { customId: id, model: body['model'], before: await this.#fingerprintsOf(body['model']) };
       return { ...known, ...(await this.#start({ by, body, requestId, isOfBatch: true, lane })) };
     }, 'waiting');
     const answer = await response;
     // The settings apply at the start, but the file may be replaced while the line waits.
-    const after = answer.status === 200 ? await this.#find(model) : null;
-    const fingerprints = new Set([before, after].flatMap((found) => (found ? fingerprintOf(found) : [])));
-    const earlier = before?.registrations ?? [];
-    const later = after?.registrations ?? [];
-    // If the server was replaced meanwhile, the earlier one may have answered.
-    const isOfLater = earlier.length === 0 || later.some((id) => earlier.includes(id));
-    const registrations = (isOfLater ? after : before)?.registrations;
+    const fingerprints = new Set([...before, ...(answer.status === 200 ? await this.#fingerprintsOf(model) : [])]);
     return await running.guard.step(async () => {
       if (running.stopped) return 0;
       if (answer.status === 200) running.models.add(model);
@@ -181,7 +174,6 @@ export class LineRunner {
           body,
           headers,
           model_fingerprint: status === 200 && fingerprints.size > 0 ? [...fingerprints].join() : undefined,
-          model_registrations: status === 200 ? registrations : undefined,
         },
         error: null,
       };
@@ -190,8 +182,10 @@ export class LineRunner {
     });
   }
 
-  #find(model: unknown): Promise<FoundModel | null> {
-    return findModel(this.#options.context, this.#options.by, String(model)).catch(() => null);
+  /** Empty if the model is not found. */
+  async #fingerprintsOf(model: unknown): Promise<string[]> {
+    const found = await findModel(this.#options.context, this.#options.by, String(model)).catch(() => null);
+    return found ? [fingerprintOf(found)] : [];
   }
 
   /** Resolves when the request has been started or refused. */

@@ -43,7 +43,7 @@ async function sceneOf(stage: Stage) {
   async function outcome(id: string) {
     await stage.host.advance(5_000);
     const ran = commands.splice(0).map(({ process }) => process?.argv?.[1] ?? '');
-    const isRunning = ['queued', 'running'].includes((await jobService.summary(id, null)).state);
+    const isRunning = (await jobService.summary(id, null)).state === 'running';
     const receipts = isRunning ? [] : (await Array.fromAsync(await jobService.receipts(id, null, null))).flat();
     for (const receipt of receipts) expect(verifyReceipt(receipt, { sha256, verify }).checks.filter(({ ok }) => !ok)).toEqual([]);
     const reports = await jobService.shardReports(id, { from: 0, to: 100 }, null);
@@ -54,7 +54,6 @@ async function sceneOf(stage: Stage) {
     ...grid,
     broken,
     addDevice,
-    outcome,
     first: await addDevice('first'),
     async run(array: string, fields: object = {}, tenant?: string) {
       const id = newId();
@@ -224,18 +223,8 @@ for (const [what, model, settings, ran] of [
 scenario('the cache takes no result of a model whose weights the grid cannot identify', async (grid) => {
   const { run, found, findModel, record } = await afterCallingModel(grid);
   await record();
-  findModel.mockResolvedValue({ ...found, registrations: [] });
+  findModel.mockResolvedValue({ ...found, hasUnidentifiedWeights: true });
   expect((await run('1-1')).ran).toEqual(['1']);
-});
-
-scenario('the cache waits for the next poll of an upstream’s digest', async (grid) => {
-  const { run, found, findModel, record } = await afterCallingModel(grid);
-  await record();
-  findModel.mockResolvedValue({ ...found, digest: 'old' });
-  const { id, summary } = await run('1-1');
-  expect(summary.state).toBe('queued');
-  findModel.mockResolvedValue({ ...found, digest: 'new', weights: 'new' });
-  expect((await grid.outcome(id)).ran).toEqual(['1']);
 });
 
 scenario('the cache takes no result of a job whose models are unknown', async (grid) => {

@@ -25,3 +25,10 @@ it('a server that reads from a network, a mount or a bucket may load other weigh
   const sources = [{}, { network: { allow: ['hub.example:443'] } }, { mounts: ['models'] }, { buckets: {} }];
   expect(sources.map((source) => isSelfContained({ spec: { ...spec, ...source } }))).toEqual([true, false, false, false]);
 });
+
+it.for([
+  ['team/server:1.2', false],
+  [`team/server@sha256:${'a'.repeat(64)}`, true],
+] as const)('the image %s identifies the weights: %s', ([image, isIdentified]) => {
+  expect(isSelfContained(serverOf({ environment: { image } }))).toBe(isIdentified);
+});

@@ -128,7 +128,7 @@
   }
 </script>
 
-<Section title="Run on a table" hint="The same table comes back with the answers. A second run sends only new and failed rows.">
+<Section title="Run on a table" hint="The same table comes back with the answers. A second run can keep them, and send only new and failed rows.">
   <Form submit="Run" onsubmit={run}>
     <FileDrop bind:this={drop} {files} hint="One CSV or JSONL table, or text files that become one row each." {onchange} />
     {#if isAmbiguous}

@@ -5,7 +5,6 @@ import { createHttpClient } from '#agent/inference/http-engine/http-client.ts';
 import { describeCards } from '#agent/inference/upstream/upstream-models.ts';
 import { UpstreamOffers } from '#agent/models/upstream-offers.ts';
 import type { Host } from '#runtime/actor/host.ts';
-import { realHost } from '#runtime/host.ts';
 import { logRecord } from '#tests/support/log-record.ts';
 import { json, type Reply, scriptedHttp } from '#tests/support/scripted-http.ts';
 
@@ -99,18 +98,12 @@ it('ends the replicas of an upstream that has stopped, and offers its models aga
   expect(await after(listing)).toEqual([1, false]);
 });
 
-const LOCAL_FILE = { model_info: { 'general.parameter_count': 1 } };
-
-it.for([
-  ['Ollama', LOCAL_FILE, true],
-  ['Ollama’s cloud', { ...LOCAL_FILE, remote_host: 'https://ollama.example' }, false],
-  ['a server that imitates Ollama', {}, false],
-] as const)('notices that %s has another model under the same name, and trusts only the digest of a file', async ([, shown, isTrusted]) => {
+it('notices that Ollama has another model under the same name', async () => {
   const version = (created: number) => ({
     '/v1/models': json({ data: [{ id: 'a', created }] }),
     '/api/tags': json({ models: [{ name: 'a', size: 1, digest: `digest ${created}` }] }),
   });
-  const replies = { ...version(1), '/api/show': json({ parameters: 'num_ctx 64', ...shown }), '/api/ps': json({ models: [] }) };
+  const replies = { ...version(1), '/api/show': json({ parameters: 'num_ctx 64' }), '/api/ps': json({ models: [] }) };
   const { url } = await scriptedHttp(replies);
   const timers: (() => void)[] = [];
   const host = { scheduler: { after: (_ms: number, run: () => void) => timers.push(run) } } as unknown as Host;
@@ -121,83 +114,4 @@ it.for([
   timers.pop()?.();
   await vi.waitUntil(() => timers.length > 0, 30_000);
   expect(offers.reports).toMatchObject([{ weights: 'digest 2' }]);
-  expect(offers.reports?.[0]?.registration === 'digest 2').toBe(isTrusted);
-
-  // The digest does not count while the server does not confirm it.
-  const trusted = [];
-  for (const reply of [json({}, 503), version(2)['/v1/models']]) {
-    replies['/v1/models'] = reply;
-    timers.pop()?.();
-    await vi.waitUntil(() => timers.length > 0, 30_000);
-    trusted.push(offers.reports?.[0]?.registration === 'digest 2');
-  }
-  expect(trusted).toEqual([false, isTrusted]);
-});
-
-it('starts a new registration after llama-server has restarted between two polls', async () => {
-  const replies = { '/v1/models': json({ data: [{ id: 'a', owned_by: 'llamacpp' }] }), '/props': json({ media_marker: 'one' }) };
-  const { url } = await scriptedHttp(replies);
-  const timers: (() => void)[] = [];
-  const host = { scheduler: { after: (_ms: number, run: () => void) => timers.push(run) } } as unknown as Host;
-  const offers = new UpstreamOffers();
-  await followUpstream(`${url}/v1`, { log: logRecord() }, host, offers);
-  const changes = [];
-  for (const marker of ['one', 'two', 'two']) {
-    const before = offers.reports?.[0]?.registration;
-    replies['/props'] = json({ media_marker: marker });
-    timers.pop()?.();
-    await vi.waitUntil(() => timers.length > 0, 30_000);
-    changes.push(offers.reports?.[0]?.registration !== before);
-  }
-  expect(changes).toEqual([false, true, false]);
-});
-
-it('starts a new registration whenever the server may have loaded other weights', async () => {
-  const listing = (card: object): Reply => json({ data: [{ id: 'a', owned_by: 'llamacpp', status: {}, ...card }] });
-  const [unloaded, loaded] = [listing({}), listing({ meta: { n_ctx: 64, n_params: 1, size: 1 } })];
-  const replies = { '/v1/models': unloaded };
-  const { url } = await scriptedHttp(replies);
-  const timers: (() => void)[] = [];
-  const host = { scheduler: { after: (_ms: number, run: () => void) => timers.push(run) } } as unknown as Host;
-  const offers = new UpstreamOffers();
-  await followUpstream(`${url}/v1`, { log: logRecord() }, host, offers);
-  const hangUp: Reply = (response) => void response.destroy();
-  const changes = [];
-  for (const reply of [unloaded, loaded, loaded, unloaded, loaded, hangUp, loaded, json({}, 503), loaded]) {
-    const before = offers.reports?.[0]?.registration;
-    replies['/v1/models'] = reply;
-    timers.pop()?.();
-    await vi.waitUntil(() => timers.length > 0, 30_000);
-    changes.push(offers.reports?.[0]?.registration !== before);
-  }
-  expect(changes).toEqual([false, false, false, true, false, true, false, true, false]);
-});
-
-it('polls at once after a failed request, and counts that restart once', async () => {
-  const listing = json({ data: [{ id: 'a', owned_by: 'llamacpp' }] });
-  const hangUp: Reply = (response) => void response.destroy();
-  const replies = { '/v1/models': listing, '/props': json({ media_marker: 'one' }), '/v1/embeddings': hangUp };
-  const { url } = await scriptedHttp(replies);
-  const timers = new Map<() => void, number>();
-  const after = (ms: number, run: () => void) => (timers.set(run, ms), { cancel: () => timers.delete(run) });
-  const offers = new UpstreamOffers();
-  await followUpstream(`${url}/v1`, { log: logRecord() }, { ...realHost(), scheduler: { ...realHost().scheduler, after } }, offers);
-  const registrations = new Set([offers.reports?.[0]?.registration]);
-  async function poll(delay: number): Promise<void> {
-    const [run] = await vi.waitUntil(() => [...timers].find(([, ms]) => ms === delay), 30_000);
-    timers.clear();
-    run();
-    await vi.waitUntil(() => timers.size > 0, 30_000);
-    registrations.add(offers.reports?.[0]?.registration);
-  }
-  const seen: string[] = [];
-  const engine = offers.all[0].engine({ onMessage: ({ type }) => seen.push(type), onFault() {}, onLine() {}, onExit() {} });
-  engine.send({ type: 'load', options: { contextSize: 64 } } as never);
-  await vi.waitUntil(() => seen.includes('loaded'), 30_000);
-  replies['/v1/models'] = hangUp;
-  engine.send({ type: 'compute', id: 'one', task: { kind: 'embedding', inputs: ['a'] } });
-  await poll(0);
-  Object.assign(replies, { '/v1/models': listing, '/props': json({ media_marker: 'two' }) });
-  await poll(5_000);
-  expect(registrations.size).toBe(2);
 });

@@ -174,7 +174,7 @@ describe('the table that comes back', () => {
     ['invalid', { choices: ['x=a,b'] }],
   ])('has no advice about the kind of the model after the error %s with %j', async (code, flags) => {
     const { notes } = await fakeGrid(() => ({ error: { code, message: 'no' } }), null).run({ 't.csv': 'n,text\n1,a\n' }, flags);
-    expect(notes.at(-1)).toContain('A second run');
+    expect(notes.at(-1)).toContain('run it again');
   });
 
   it('has no advice about the kind of the model after a cancellation', async () => {
@@ -182,7 +182,7 @@ describe('the table that comes back', () => {
     grid.api.batch = async () => ({ ...grid.batches[0], status: 'cancelled' });
     expect((await grid.run({ 't.csv': 'n,text\n1,a\n' })).notes).toEqual([
       expect.stringContaining('cancelled'),
-      expect.stringContaining('A second run'),
+      expect.stringContaining('run it again'),
     ]);
   });
 

@@ -1,0 +1,153 @@
+import { describe, expect, it } from 'vitest';
+
+import { GridError } from '#runtime/errors.ts';
+import { fakeGrid, promptOf, said } from '#tests/support/fake-batch-grid.ts';
+
+/** Tables on a model whose weights the grid cannot identify. */
+
+const FILES = { 't.csv': 'text\nx\ny\n' };
+const SAME = { sameWeights: true };
+const AGAIN = { askAgain: true };
+const tableOf = (x: string, y = x): string => `text,answer,error\nx,${x},\ny,${y},\n`;
+const unidentifiedGrid = () =>
+  Object.assign(
+    fakeGrid(() => said('old')),
+    { isIdentified: false },
+  );
+const busy = (): object => ({ error: { message: 'busy' } });
+
+describe.each(['stored answers', 'the grid’s batches', 'both'])('after a finished run, with %s', (source) => {
+  async function afterRun() {
+    const grid = unidentifiedGrid();
+    const first = await grid.run(FILES);
+    expect(grid.user.questions).toEqual([]);
+    if (source === 'stored answers') grid.files.fill('');
+    grid.reply = () => said('new');
+    const stored = source === 'the grid’s batches' ? undefined : first.stored;
+    const sameWeights = async (kept = stored): Promise<string> => (await grid.run(FILES, SAME, 'csv', kept)).text;
+    return { grid, stored, sameWeights };
+  }
+
+  it('uploads nothing if nobody can be asked', async () => {
+    const { grid, stored } = await afterRun();
+    const files = grid.files.length;
+    await expect(grid.run({ 't.csv': 'text\nx\nz\n' }, {}, 'csv', stored)).rejects.toThrow('cannot tell whether m still has the weights');
+    expect(grid.files).toHaveLength(files);
+  });
+
+  it.each([
+    [true, 'old'],
+    [false, 'new'],
+  ])('asks once, and follows the reply %s, also in later runs', async (keeps, answer) => {
+    const { grid, stored, sameWeights } = await afterRun();
+    grid.user.keeps = keeps;
+    const { text } = await grid.run({ 't.csv': 'text\nx\ny\nz\n' }, {}, 'csv', stored);
+    expect(text).toBe(`${tableOf(answer)}z,new,\n`);
+    expect(await sameWeights()).toBe(tableOf(answer));
+    expect(grid.user.questions).toEqual([expect.stringMatching(/: 2 answers$/)]);
+    expect(grid.batches).toHaveLength(2);
+  });
+
+  it('does not ask about other rows', async () => {
+    const { grid, stored } = await afterRun();
+    expect((await grid.run({ 't.csv': 'text\nz\n' }, {}, 'csv', stored)).failures).toEqual([]);
+  });
+
+  it('--ask-again discards no answer of other rows or questions', async () => {
+    const { grid, sameWeights } = await afterRun();
+    await grid.run({ 't.csv': 'text\nz\n' }, AGAIN);
+    await grid.run(FILES, { ...AGAIN, ask: ['team=Which team?'] });
+    await grid.run(FILES, { ...AGAIN, limit: 1 });
+    expect(await sameWeights()).toBe(tableOf('new', 'old'));
+    expect(grid.batches).toHaveLength(4);
+  });
+
+  it.each([
+    ['has failed', busy],
+    ['was cut', () => said('half', 'length')],
+  ])('brings back no old answer of a row that %s when it was asked again', async (_what, reply) => {
+    const { grid, stored, sameWeights } = await afterRun();
+    grid.reply = reply;
+    const again = await grid.run(FILES, AGAIN, 'csv', stored);
+    expect((await grid.run(FILES, SAME, 'csv', stored)).failures).toHaveLength(2);
+    grid.reply = () => said('new');
+    expect(await sameWeights(again.stored)).toBe(tableOf('new'));
+  });
+
+  it('joins a running batch of --ask-again', async () => {
+    const { grid, sameWeights } = await afterRun();
+    await (await grid.plan(FILES, AGAIN)).start();
+    expect(await sameWeights()).toBe(tableOf('new'));
+    expect(grid.batches).toHaveLength(2);
+  });
+
+  it('keeps the old answers if that batch was cancelled', async () => {
+    const { grid, sameWeights } = await afterRun();
+    grid.reply = busy;
+    await grid.run(FILES, AGAIN);
+    grid.batches[1] = { ...grid.batches[1], status: 'cancelled' };
+    expect(await sameWeights()).toBe(tableOf('old'));
+  });
+
+  it('a trial on the first row does not protect the old answers of the others', async () => {
+    const { grid, stored, sameWeights } = await afterRun();
+    await grid.run(FILES, AGAIN);
+    const trial = await grid.plan(FILES, { ...SAME, limit: 1 }, undefined, stored);
+    await trial.start();
+    await trial.finish();
+    expect(await sameWeights(trial.storedWithOthers)).toBe(tableOf('new'));
+  });
+});
+
+it('prefers stored answers to older batches, also if the input had another name', async () => {
+  const grid = unidentifiedGrid();
+  await grid.run(FILES);
+  grid.reply = () => said('new');
+  const { stored } = await grid.run(FILES, { ...AGAIN, csv: './t.csv' });
+  expect((await grid.run(FILES, SAME, 'csv', stored)).text).toBe(tableOf('new'));
+});
+
+it('keeps the answers of --ask-again when the grid no longer lists their batch', async () => {
+  const grid = unidentifiedGrid();
+  const { stored } = await grid.run(FILES, AGAIN);
+  grid.batches.length = 0;
+  expect((await grid.run(FILES, SAME, 'csv', stored)).text).toBe(tableOf('old'));
+  expect(grid.batches).toEqual([]);
+});
+
+it('asks before it joins a running batch', async () => {
+  const grid = unidentifiedGrid();
+  await (await grid.plan(FILES, {})).start();
+  await expect(grid.run(FILES)).rejects.toThrow('an earlier run');
+  expect((await grid.run(FILES, SAME)).text).toBe(tableOf('old'));
+  expect(grid.batches).toHaveLength(1);
+});
+
+it('takes no superseded answer from a batch that it joins', async () => {
+  const grid = unidentifiedGrid();
+  await (await grid.plan(FILES, {})).start();
+  grid.reply = busy;
+  await grid.run(FILES, { ...AGAIN, limit: 1 });
+  grid.sent.length = 0;
+  grid.reply = () => said(grid.sent.length > 2 ? 'new' : 'old');
+  expect((await grid.run(FILES, SAME)).text).toBe(tableOf('new', 'old'));
+  expect(grid.sent.map(promptOf)).toEqual(['x', 'y', 'x']);
+});
+
+it('continues with --same-weights only if all rows were sent again, and not cancelled', async () => {
+  const grid = unidentifiedGrid();
+  const sent = await grid.plan(FILES, AGAIN);
+  await sent.start();
+  expect(sent.optionToContinue).toBe('--same-weights');
+  grid.api.batch = async () => ({ ...grid.batches[0], status: 'cancelled' });
+  await sent.finish();
+  expect(sent.optionToContinue).toBe('--ask-again');
+  grid.api.addFile = () => Promise.reject(new GridError('CONFLICT', 'the store is full'));
+  const unsent = await grid.plan(FILES, AGAIN);
+  await expect(unsent.start()).rejects.toThrow('full');
+  expect(unsent.optionToContinue).toBe('--ask-again');
+});
+
+it('refuses both options together', async () => {
+  await expect(unidentifiedGrid().run(FILES, { ...SAME, ...AGAIN })).rejects.toThrow('discards the answers');
+});
