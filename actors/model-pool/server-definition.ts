@@ -29,8 +29,11 @@ export function definitionOf({ spec, order }: Pick<ModelServerRow, 'spec' | 'ord
   return sha256Hex(Buffer.from(canonicalJson(JSON.parse(JSON.stringify([fields, order.port, order.serverModel])))));
 }
 
-/** Whether the definition identifies the weights, because a replica can load nothing else. A registry may move the tag of an image. */
+/**
+ * Whether the definition identifies the weights, because a replica can load nothing else. That takes an image with its digest: a registry
+ * may move a tag, and a command without an image reads its machine's `/usr` and the folders of `agent --software`.
+ */
 export function isSelfContained({ spec }: Pick<ModelServerRow, 'spec'>): boolean {
   const image = spec.environment && imageOf(spec.environment);
-  return !hasAccess(spec) && spec.buckets === undefined && (image === undefined || image.includes('@'));
+  return !hasAccess(spec) && spec.buckets === undefined && image?.includes('@') === true;
 }

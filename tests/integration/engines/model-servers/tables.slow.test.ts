@@ -23,15 +23,9 @@ it('a table keeps its answers until the server may answer otherwise', async () =
   await serve('one', '--idle-timeout', '1s', '--memory', '300M');
   expect(await grid.client.callableModel('echo')).toEqual({ ...model, created: expect.any(Number) });
   expect(await echo.report()).toMatchObject({ isNew: true });
-  expect(await run()).toMatchObject({ reused: 2, sent: 0 });
-  await serve('two');
-  expect(await run()).toMatchObject({ reused: 0, sent: 2, failed: 0 });
-
-  // With a network, the server may load any weights at each start.
-  await serve('two', '--idle-timeout', '1s', '--grid-models');
-  expect(await run('--no-wait')).toMatchObject({ sent: 2 });
-  await expect.poll(async () => (await grid.client.batches(1)).data[0]?.status, { timeout: 120_000 }).toBe('completed');
-  await echo.untilNoJob();
+  // Without an image, the server may load any weights of its machine.
   expect(await corpgrid(...COMMAND)).toMatchObject({ code: 1, stderr: expect.stringContaining('cannot tell whether echo') });
   expect(await run('--same-weights')).toMatchObject({ reused: 2, sent: 0 });
+  await serve('two');
+  expect(await run()).toMatchObject({ reused: 0, sent: 2, failed: 0 });
 });

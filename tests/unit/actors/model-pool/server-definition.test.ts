@@ -20,15 +20,15 @@ it.for([
   expect(definitionOf(serverOf(fields, order)) === definitionOf(serverOf())).toBe(isSame);
 });
 
-it('a server that reads from a network, a mount or a bucket may load other weights', () => {
-  const { spec } = serverOf();
-  const sources = [{}, { network: { allow: ['hub.example:443'] } }, { mounts: ['models'] }, { buckets: {} }];
-  expect(sources.map((source) => isSelfContained({ spec: { ...spec, ...source } }))).toEqual([true, false, false, false]);
-});
-
-it.for([
-  ['team/server:1.2', false],
-  [`team/server@sha256:${'a'.repeat(64)}`, true],
-] as const)('the image %s identifies the weights: %s', ([image, isIdentified]) => {
-  expect(isSelfContained(serverOf({ environment: { image } }))).toBe(isIdentified);
+it('a server that reads from a network, a mount, a bucket, a tag or its machine’s software may load other weights', () => {
+  const { spec } = serverOf({ environment: { image: `team/server@sha256:${'a'.repeat(64)}` } });
+  const sources = [
+    { network: { allow: ['hub.example:443'] } },
+    { mounts: ['models'] },
+    { buckets: {} },
+    { environment: { image: 'team/server:1.2' } },
+    { environment: undefined },
+  ];
+  expect(isSelfContained({ spec })).toBe(true);
+  expect(sources.filter((source) => isSelfContained({ spec: { ...spec, ...source } }))).toEqual([]);
 });
