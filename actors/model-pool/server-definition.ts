@@ -1,3 +1,4 @@
+import { imageOf } from '#contract/environments/environment-request.ts';
 import { hasAccess } from '#contract/jobs/job-access.ts';
 import type { JobSpec } from '#contract/jobs/job-spec.ts';
 import { canonicalJson } from '#runtime/identity/canonical.ts';
@@ -28,7 +29,11 @@ export function definitionOf({ spec, order }: Pick<ModelServerRow, 'spec' | 'ord
   return sha256Hex(Buffer.from(canonicalJson(JSON.parse(JSON.stringify([fields, order.port, order.serverModel])))));
 }
 
-/** Whether the definition identifies the weights, because a replica can load nothing else. */
+/**
+ * Whether the definition identifies the weights, because a replica can load nothing else. That takes an image with its digest: a registry
+ * may move a tag, and a command without an image reads its machine's `/usr` and the folders of `agent --software`.
+ */
 export function isSelfContained({ spec }: Pick<ModelServerRow, 'spec'>): boolean {
-  return !hasAccess(spec) && spec.buckets === undefined;
+  const image = spec.environment && imageOf(spec.environment);
+  return !hasAccess(spec) && spec.buckets === undefined && image?.includes('@') === true;
 }
