@@ -1,6 +1,8 @@
 """With max_workers=1, each call has the state of the earlier ones, or raises."""
 
+import ctypes
 import importlib
+import itertools
 import os
 import shutil
 import subprocess
@@ -13,6 +15,7 @@ from typing import Any
 import cloudpickle
 import pytest
 from local_grid import LocalGrid
+from test_worker_state import run
 
 import corpgrid
 
@@ -74,6 +77,61 @@ def test_a_file_that_the_program_changes_reaches_the_same_process() -> None:
             assert contents(".") == expected
 
 
+def test_a_folder_that_the_program_has_removed_arrives_again() -> None:
+    with corpgrid.Executor(1) as executor:
+        executor.submit(lambda: Path("out").mkdir() or Path("out/a").touch()).result()
+        shutil.rmtree("out")
+        executor.submit(os.mkdir, "out").result()
+    assert contents(".") == {"out": None}
+
+
+def test_a_file_that_the_top_holds_open_follows_the_program(tmp_path: Path) -> None:
+    script = """
+        log = open("log.txt", "a", buffering=1)
+        def note(text):
+            log.write(f"{text}\\n")
+            return pathlib.Path("log.txt").read_text().split()
+        if __name__ == "__main__":
+            with grid(1, files="log.txt") as pool:
+                for number in range(2):
+                    note("program")
+                    print(*pool.submit(note, number).result())
+            print(*note("end"))
+    """
+    assert run(tmp_path, script) == ["program 0", "program 0 program 1", "program 0 program 1 end"]
+
+
+@pytest.mark.parametrize("outputs", [None, ["out/**"]])
+def test_short_calls_do_not_each_scan_the_earlier_outputs(monkeypatch: pytest.MonkeyPatch, outputs: list[str] | None) -> None:
+    def slow_down_scans() -> None:
+        files, time = sys.modules["corpgrid._worker.files"], sys.modules["time"]
+        scan, scans = files.scan, vars(sys).setdefault("scans", [])
+        files.scan = lambda path: scans.extend([path] * (not os.path.basename(path).isdecimal())) or scan(path)
+        clock = itertools.count()
+        time.perf_counter = lambda: next(clock) / 100 + len(scans)
+        sys.modules["corpgrid._worker.calls"].BATCH_SECONDS = 1000
+
+    def write(number: int) -> int:
+        os.makedirs(f"out/{number}" if number % 2 else "out", exist_ok=True)
+        Path(f"out/{number}/0" if number % 2 else f"out/{number}").touch()
+        if number == 10:
+            ctypes.CDLL(None).creat(b"out/compiled", 0o644)
+        return len(vars(sys)["scans"])
+
+    def take(_: object, waiting: Any, *__: object) -> tuple[list[Any], int]:
+        return [waiting.popleft() for _ in range(len(waiting))], 0
+
+    monkeypatch.setattr("corpgrid._batches.Batcher.take", take)
+    Path("out").mkdir()
+    with corpgrid.Executor(1, outputs=outputs) as executor:
+        executor.submit(slow_down_scans).result()
+        listings: list[int] = []
+        with executor._dispatcher._lock:
+            futures = [executor.submit(write, number) for number in range(20)]
+            futures[10].add_done_callback(lambda _: listings.append(len(contents("out"))))
+    assert (len({future.result() for future in futures[1:]}), listings) == (1, [31])
+
+
 def test_an_edited_output_is_sent_unless_it_has_become_secret() -> None:
     with corpgrid.Executor(1) as executor:
         executor.submit(count, Path("db.yaml").write_text, "port: 1").result()
@@ -105,6 +163,15 @@ def test_all_unfinished_calls_raise_if_the_state_cannot_be_restored(grid: LocalG
             gate.set_result(0)
         assert type(blocked.exception()) is corpgrid.NotReproducibleError
         assert executor.submit(count).result() == (1, 0)
+
+
+def test_calls_are_not_repeated_with_a_file_that_has_changed_after_the_worker_ended(monkeypatch: pytest.MonkeyPatch) -> None:
+    Path("a").write_text("old")
+    with corpgrid.Executor(1, files="a") as executor:
+        executor.submit(lambda: vars(sys).update(kept=Path("a").read_text())).result()
+        monkeypatch.setattr("corpgrid._open_job.OpenJob.is_full", property(lambda job: job.shards > 0))
+        Path("a").write_text("newer")
+        assert "cannot be repeated" in str(executor.submit(lambda: vars(sys)["kept"]).exception())
 
 
 def test_calls_are_not_repeated_with_a_file_that_has_changed_since(grid: LocalGrid) -> None:

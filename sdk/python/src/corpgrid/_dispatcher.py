@@ -209,8 +209,11 @@ class Dispatcher:
         """With all that the program has imported by now, for a job that cannot be replaced later."""
         session = self.session()
         earlier, session.defers = session.spec, False
+        if self._earlier:
+            self._earlier.note_files(session.catch_up())
         session.describe()
-        if session.spec != earlier:
+        # The session no longer knows which files a single worker has.
+        if session.spec != earlier or self._earlier:
             self._is_outdated = True
         return session.spec
 
@@ -370,7 +373,7 @@ class Dispatcher:
         if self._earlier is None:
             return shard_of(batch)
         updates, contents = session.updates()
-        self._earlier.is_complete &= not updates
+        self._earlier.note_files(has_changed=bool(updates))
         data, files = shard_of(batch, turn=Turn(index, updates))
         return data, [*files, *contents]
 
@@ -386,10 +389,12 @@ class Dispatcher:
         if self._is_outdated or (self._earlier and self._has_had_job):
             self._is_outdated = False  # First, because the program may reload another module meanwhile.
             try:
-                repetitions = self._earlier.repetitions() if self._earlier else []
-                with self._lock:
-                    self._submitted += len(repetitions)
-                    self._waiting.extendleft(reversed(repetitions))
+                if self._earlier:
+                    self._earlier.note_files(session.catch_up())
+                    repetitions = self._earlier.repetitions()
+                    with self._lock:
+                        self._submitted += len(repetitions)
+                        self._waiting.extendleft(reversed(repetitions))
                 session.describe()
             except Exception:
                 self._is_outdated = True
@@ -544,14 +549,17 @@ class Dispatcher:
             elif isinstance(ending, ResultError):
                 self._fail(batch, ending)
             else:
-                repeated = []
+                repeated, finished = [], []
                 for call, record, (value, error, _), miss, repeats in zip(batch, records, endings, misses, again, strict=False):
                     if repeats or is_discarded:
                         call.repeats += repeats and miss is not REPEAT
                         repeated.append(call)
                     else:
                         job.missed.delivered(error)
-                        self._deliver(call, record, result, value, error, miss)
+                        finished.append((call, record, value, self._deliver_files(call, record, result, error, miss)))
+                # Only now, because a file that compiled code has written may come with the last call of its batch.
+                for call, record, value, error in finished:
+                    self._deliver(call, record, result, value, error)
                 self._console.finish(result.get("stored_as", result["shard"]))
                 if kept is not None:
                     kept.delivered()
@@ -590,15 +598,18 @@ class Dispatcher:
             self._put_back(batch[len(records) :] if records else [])
             return True
 
-    def _deliver(
-        self, call: Call, record: Record, result: Mapping[str, Any], value: Any, error: BaseException | None, miss: GridError | None
-    ) -> None:
+    def _deliver_files(
+        self, call: Call, record: Record, result: Mapping[str, Any], error: BaseException | None, miss: GridError | None
+    ) -> BaseException | None:
         assert self._session is not None
-        show_printed(record, self._console, result.get("stored_as", result["shard"]))
         if miss is not None:
-            error = with_cause(miss, error)
-        elif record.files:
-            error = self._session.outputs.deliver(record.files, result, error, call.submitted_at, self._session.inputs.origin.sent)
+            return with_cause(miss, error)
+        if not record.files:
+            return error
+        return self._session.outputs.deliver(record.files, result, error, call.submitted_at, self._session.inputs.origin.sent)
+
+    def _deliver(self, call: Call, record: Record, result: Mapping[str, Any], value: Any, error: BaseException | None) -> None:
+        show_printed(record, self._console, result.get("stored_as", result["shard"]))
         future = call.receiver if isinstance(call.receiver, Future) and record.outcome in (Outcome.VALUE, Outcome.PICKLE) else None
         if future is not None and (call.control.keeps or future.has_dependents):
             data = bytes([record.outcome]) + record.payload

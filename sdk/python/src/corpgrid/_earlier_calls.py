@@ -47,6 +47,10 @@ class EarlierCalls:
         if self._expected and self._expected.pop(call, None) != record.payload:
             raise self._lost("its earlier calls gave other results in the new one")
 
+    def note_files(self, has_changed: bool) -> None:
+        """A repetition would read the new content."""
+        self.is_complete &= not (has_changed and (self._served or self._expected))
+
     def repetitions(self) -> list[Call]:
         """The calls with which a new job starts."""
         if self.is_due_new_pool:

@@ -140,7 +140,8 @@ class Session:
     def catch_up(self) -> bool:
         """Returns whether a sent file is outdated for the calls that wait. A new file needs no search, because a call reports its miss."""
         with self._lock:
-            return self.has_unexamined_files and self._examine_files(self._versions, is_idle=False)
+            is_due = self.has_unexamined_files or self._options.is_single
+            return is_due and self._examine_files(self._versions, is_idle=False)
 
     def updates(self) -> tuple[list[Update], list[Reference]]:
         """For the next shard of a single worker: the files that have changed, except by its own calls."""

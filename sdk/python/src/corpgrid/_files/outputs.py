@@ -125,7 +125,9 @@ class Outputs:
                         self._write(name, data, *details.get(name, (0, 0)))
                 for folder in new:
                     (self._cwd / folder).chmod(_folder_mode(details[f"{folder.as_posix()}/"][0]))
-                for path in [*folders, *(Path(self._stored(name)) for name in files.keys() - links)] if self._is_single else ():
+                # The program may have written to a continued file meanwhile.
+                whole = (name for name in files.keys() - links if details.get(name, (0, 0))[0] != CONTINUED)
+                for path in [*folders, *(Path(self._stored(name)) for name in whole)] if self._is_single else ():
                     if version := current_version(self._cwd / path):
                         self.versions[self._cwd / path] = version
             except OSError as error:

@@ -163,19 +163,17 @@ class Runner:
             size = len(shard.records) + shard.kept_bytes + len(payload)
             is_last = item + 1 == len(shard.calls) or (not shard.is_whole and (now - begin > BATCH_SECONDS or size > BATCH_BYTES))
             # Compiled code may have written a file. With many files and short calls, only the last call of a batch looks for it.
-            scans = (
-                is_last
-                or bool(self._folder.written)
-                or background.has_started
-                or (has_waited and self._scan_seconds < max(0.002, now - last))
-            )
-            self._finish(shard, outcome, payload, now - last, scans, has_waited)
+            is_hurried = not (is_last or background.has_started or self._scan_seconds < max(0.002, now - last))
+            scans = is_last or bool(self._folder.written) or background.has_started or (has_waited and not is_hurried)
+            self._finish(shard, outcome, payload, now - last, scans, has_waited, is_hurried and shard.turn is not None)
             shard.finished, last = item + 1, time.perf_counter()
             if is_last or (not shard.is_whole and len(shard.records) > BATCH_BYTES):
                 break
         return True
 
-    def _finish(self, shard: Shard, outcome: Outcome, payload: bytes | bytearray, seconds: float, scans: bool, has_waited: bool) -> None:
+    def _finish(
+        self, shard: Shard, outcome: Outcome, payload: bytes | bytearray, seconds: float, scans: bool, has_waited: bool, is_hurried: bool
+    ) -> None:
         """Records the call, and what it has left."""
         start = time.perf_counter()
         searches = self._folder.take_searches(counts=shard.is_whole)
@@ -187,8 +185,8 @@ class Runner:
                 printed = []
                 raise OversizeError
             if scans or self._folder.patterns:
-                outputs = self._folder.take_outputs(max(0, room), scans, payload, keeps=shard.turn is not None)
-                self._scan_seconds = time.perf_counter() - start
+                outputs = self._folder.take_outputs(max(0, room), scans, payload, shard.turn is not None, is_hurried)
+                self._scan_seconds = self._scan_seconds if is_hurried else time.perf_counter() - start
         except OversizeError:
             outcome, payload = Outcome.TOO_LARGE, b""
         except (OSError, GridError) as error:

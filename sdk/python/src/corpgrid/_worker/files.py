@@ -218,7 +218,7 @@ class WorkFolder:
         """Makes the changes of the client's program. They are neither outputs nor searches of a call."""
         self._is_updating = True
         for name, mode, size, modified, content in updates:
-            if (path := os.path.normpath(os.path.join(self._cwd, name))) in self._continued:
+            if (path := os.path.normpath(os.path.join(self._cwd, name))) in self._continued and content is None:
                 continue
             is_file = content is not None and os.path.isfile(path) and os.access(path, os.R_OK | os.W_OK) and not os.path.islink(path)
             if os.path.isdir(path) and not os.path.islink(path):
@@ -228,10 +228,12 @@ class WorkFolder:
                 os.remove(path)
             for known in (self._known, self._stand_ins, self._modes):
                 known.pop(path, None)
+            self._known.pop(path + os.sep, None)
             self._digests.pop(name, None)
             self._sent -= {path, path + os.sep}
             if not mode:
-                self._known[os.path.join(os.path.dirname(path), "")] = FOLDER
+                if exists_unrecorded(os.path.dirname(path)):
+                    self._known[os.path.join(os.path.dirname(path), "")] = FOLDER
                 continue
             os.makedirs(path if stat.S_ISDIR(mode) else os.path.dirname(path), exist_ok=True)
             if content is not None:
@@ -239,6 +241,8 @@ class WorkFolder:
                 os.chmod(path, stat.S_IMODE(mode))
                 os.utime(path, ns=(modified, modified))
                 self._digests[name] = digest_of(path)
+                for descriptor in descriptors_of({path} & self._continued.keys(), only_writing=True).values():
+                    self._continued[path] = os.lseek(descriptor, 0, os.SEEK_END)
             elif not stat.S_ISDIR(mode):
                 make_stand_in(path, size, modified)
                 self._stand_ins.update(scan(path))
@@ -329,15 +333,18 @@ class WorkFolder:
                 self._searches[glob.escape(self._name_of(os.path.dirname(os.path.normpath(given))))] = None
 
     def take_outputs(
-        self, limit: int, is_whole: bool, result: bytes | bytearray, keeps: bool
+        self, limit: int, is_whole: bool, result: bytes | bytearray, keeps: bool, is_hurried: bool
     ) -> tuple[dict[str, bytes], dict[str, bytes], list[str], dict[str, tuple[int, int]]]:
         """The payload of `Outcome.FILES`. Without `is_whole`, it looks only for `outputs`. A cache counts if the `result` names it.
 
         Removes the new ones, so that what a call finds does not depend on the calls that its worker ran before. A single worker `keeps`
-        them instead, except links.
+        them instead, except links. Its scans grow with each output, so if it `is_hurried`, it looks only at what Python code has written.
         """
         self._flush()
-        if self.patterns is not None:
+        if is_hurried and not self._private and all(self._is_in_sent_folder(p) or os.path.dirname(p) in self.written for p in self.written):
+            is_whole = False
+            now = dict(each for path in filter(self._is_in_sent_folder, self.written) if path not in self._modes for each in scan(path))
+        elif self.patterns is not None:
             starts = {os.path.normpath(os.path.join(self._cwd, literal_start(pattern))): pattern for pattern in self.patterns}
             # A pattern means the files behind a link to a folder, unless it names a new one.
             followed = {start for start, pattern in starts.items() if start in self._sent or literal_start(pattern) != pattern}
@@ -388,6 +395,9 @@ class WorkFolder:
         self._digests.update((name, hashlib.sha256(contents[name]).digest()) for name in map(self._name_of, found - removed))
         contents |= dict.fromkeys([*modes, *(f"{self._name_of(path)}/" for path in folders)], b"")
         return contents, bases, [*updated, *modes], details | modes
+
+    def _is_in_sent_folder(self, path: str) -> bool:
+        return (folder := os.path.dirname(path)) == self._cwd or folder in self._modes
 
     def _take_modes(self) -> dict[str, tuple[int, int]]:
         """The details of the folders whose modes have changed."""
