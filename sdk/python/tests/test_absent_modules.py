@@ -20,6 +20,9 @@ LIBRARY = """
 import functools, importlib.util
 @functools.cache
 def has(name): return bool(importlib.util.find_spec(name))
+def needs(name):
+    if not has(name):
+        raise ImportError("Missing optional dependency")
 """
 
 
@@ -28,8 +31,9 @@ def grid(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[None]:
     """The client has the packages `private` and `public`."""
 
     def describe(*_: object, wanted: frozenset[str], **__: object) -> Environment:
-        can_send = {"private": False} | ({} if "public" in wanted else {"public": True})
+        can_send = {"private": False, "own-tool.dist-info": False} | ({} if "public" in wanted else {"public": True})
         files = {f".packages/{name}.py": b"" for name in wanted} | {".packages/library.py": LIBRARY.encode()}
+        files[".packages/sitecustomize.py"] = b"import sys; sys.is_customized = True"
         bundles = [{"object": corpgrid._preparation.upload_file_set(local, files)}]
         return Environment({"run": [], "bundles": bundles}, dict.fromkeys(can_send, "The reason."), {}, can_send)
 
@@ -85,3 +89,34 @@ def test_an_import_error_that_is_not_caught_stays_and_spoils_no_later_call() -> 
         for call in (in_pool, lambda: __import__("private")):
             assert type(executor.submit(call).exception()) is ModuleNotFoundError
             assert executor.submit(abs, -1).result() == 1
+
+
+def test_a_librarys_own_import_error_brings_the_package() -> None:
+    with corpgrid.Executor(2) as executor:
+        assert executor.submit(lambda: __import__("library").needs("public")).exception() is None
+
+
+def test_a_retry_does_not_hide_the_fallback_of_the_first_try() -> None:
+    def fails_once() -> object:
+        is_first = "library" not in sys.modules
+        return in_library("private") or 1 / (not is_first)
+
+    with corpgrid.Executor(2, retries=1) as executor:
+        assert "without the module private" in str(executor.submit(fails_once).exception())
+
+
+@pytest.mark.parametrize("is_started", [False, True])
+def test_going_on_without_metadata_raises(is_started: bool) -> None:
+    def version(name: str) -> None:
+        code = f"import contextlib, importlib.metadata as m\nwith contextlib.suppress(m.PackageNotFoundError): m.version({name!r})"
+        subprocess.check_call([sys.executable, "-c", code]) if is_started else exec(code, {})
+
+    with corpgrid.Executor(2) as executor:
+        assert list(executor.map(version, ["nowhere", "cloudpickle"])) == [None, None]
+        assert "without the metadata of own-tool" in str(executor.submit(version, "Own_Tool").exception())
+
+
+def test_a_started_python_runs_its_own_sitecustomize() -> None:
+    command = [sys.executable, "-c", "import sys, sitecustomize; print(sitecustomize.sys.is_customized)"]
+    with corpgrid.Executor(2) as executor:
+        assert executor.submit(subprocess.check_output, command, stderr=subprocess.STDOUT).result() == b"True\n"

@@ -75,6 +75,7 @@ class Client:
             "cloudpickle",
             "packaging",
         }
+        plan["can_send"] = {name: can for name, can in plan.get("can_send", {}).items() if not name.endswith(".dist-info")}
         return plan
 
 
@@ -124,7 +125,7 @@ def test_a_large_installation_sends_what_the_program_uses(client: Client) -> Non
     plan = client.plan("def f():\n    import lazy\nname = 'mentioned'\n__import__('by_' + 'library'.lower())")
     assert plan["request"]["pip"] == ["by-library==1.0", "lazy==1.0", "mentioned==1.0"]
     assert (plan["copied"], plan["can_send"]) == ({"small", "corpgrid"}, {"unused": True, "big_pure": True})
-    later = client.plan(more=((), (), False, (), False, ["big_pure", "unused"]))
+    later = client.plan(more=((), (), False, (), False, ["big-pure.dist-info", "unused"]))
     assert ("big_pure" in later["copied"], "unused==1.0" in later["request"]["pip"]) == (True, True)
     assert 'pip=["unused==1.0"]' in plan["absent"]["unused"]
 

@@ -58,7 +58,7 @@ def test_the_files_of_an_own_package(
     code = own_code.OwnCode([])
     code._folders["app"] = tmp_path
     code.add_unimported()
-    assert len(code.problems) == excess
+    assert (len(code.problems), code.incomplete) == (excess, ["app"] * excess)
     assert excess or len(code.files) == (0 if name.endswith(".pem") else count)
 
 

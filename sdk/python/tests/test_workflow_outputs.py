@@ -3,8 +3,10 @@ import tarfile
 from pathlib import Path
 
 import pytest
+from local_grid import LocalGrid
 
-from corpgrid._workflow import _extract
+from corpgrid._environment import Environment
+from corpgrid._workflow import Command, Workflow, _extract
 
 
 def unpack(folder: Path, name: str, kind: bytes = tarfile.REGTYPE) -> None:
@@ -32,3 +34,11 @@ def test_a_link_or_a_path_outside_the_folder_is_refused(tmp_path: Path, name: st
     with pytest.raises(ValueError, match="is no file or folder"):
         unpack(tmp_path / "work", name.format(tmp_path), kind)
     assert list(tmp_path.iterdir()) == []
+
+
+def test_a_rule_does_not_start_with_a_part_of_an_own_package(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setattr("corpgrid._workflow.Connection", LocalGrid)
+    monkeypatch.setattr("corpgrid._workflow.describe", lambda *_, **__: Environment({}, {}, {}, incomplete=["app"]))
+    with pytest.raises(ValueError, match="your package app has over 2,000 files or 32 MiB of data"):
+        Workflow(["."], [], [], print).start(Command("The rule a", "true", [], [], set(), {}), ([], []), [])

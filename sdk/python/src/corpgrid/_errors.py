@@ -70,6 +70,10 @@ class NotReproducibleError(GridError):
     """Those of the client without which the call has gone on."""
 
 
+class NotReproducibleWarning(UserWarning):
+    """Never issued. Programs name it in their warning filters."""
+
+
 class OutputError(GridError):
     """A call has run, but its files were not written."""
 

@@ -26,6 +26,7 @@ from ._bundles import upload_bundles
 from ._connection import Connection
 from ._console import printable
 from ._environment import describe
+from ._environment.own_code import MAX_DATA_BYTES, MAX_UNIMPORTED_FILES
 from ._errors import GridError, NotFoundError, grid_error
 from ._file_set import upload_file_set, upload_times
 from ._files.inputs import MAX_STAND_IN_BYTES
@@ -173,6 +174,11 @@ class Workflow:
                 if self._listing.files.pop(str(error.filename), None) is None:
                     raise
         described = self._environment(*map(tuple, packages))
+        if described.incomplete:
+            raise ValueError(
+                f"your package {described.incomplete[0]} has over {MAX_UNIMPORTED_FILES:,} files or {MAX_DATA_BYTES >> 20} MiB of data, "
+                "so its workers would lack some; move the data out of it and declare them as inputs, or add `localrule: True`"
+            )
         environment = described.spec
         private = {name: described.absent[name] for name, can_send in described.can_send.items() if not can_send}
         order |= {**command.order, "command": command.line, "cwd": self._name("."), "products": names, "modules": private}

@@ -18,6 +18,7 @@ from .._errors import NotReproducibleError, grid_error
 from .._file_set import upload_file_set
 from .._program.imports import loaded_sources
 from .._worker.messages import STUB
+from .._worker.startup.sitecustomize import metadata_name
 from .installed import Package, installed_packages
 from .origin import WELL_KNOWN, is_for_other_system, private_reason
 from .own_code import OwnCode
@@ -45,6 +46,8 @@ class Plan:
     """Why the workers cannot import a module of the client, by its name."""
     can_send: dict[str, bool]
     """For those of them that could exist on the workers' system: whether their package is public, so that it can be `wanted`."""
+    incomplete: list[str]
+    """The own packages whose files exceed the limits."""
 
 
 @dataclass(frozen=True)
@@ -54,6 +57,7 @@ class Environment:
     absent: Mapping[str, str]
     own_files: Mapping[str, Path]
     can_send: Mapping[str, bool] = field(default_factory=dict)
+    incomplete: Sequence[str] = ()
 
     def explain(self, module: str) -> str | None:
         """A note for a worker's ModuleNotFoundError, if the client has the module."""
@@ -94,7 +98,7 @@ def describe(
         "env": {"PYTHONPATH": f"/work:/work/{_PACKAGES}"},
         "run": ["python", "-m", "corpgrid._worker"],
     }
-    return Environment(spec, plan.absent, plan.own_files, plan.can_send)
+    return Environment(spec, plan.absent, plan.own_files, plan.can_send, plan.incomplete)
 
 
 def make_plan(
@@ -124,7 +128,7 @@ def make_plan(
     loaded_by_libraries -= selector.left_to_builder()
     own = [packages[name] for name in ("corpgrid", "cloudpickle", "packaging") if name in packages]
     selector.add([*own, *(code.used - {packages.get("ipython"), packages.get("ipykernel")}), *loaded_by_libraries])
-    selector.add(package for package in packages.values() if not package.modules.isdisjoint(wanted) and not private_reason(package))
+    selector.add(package for package in packages.values() if not _names_of(package).isdisjoint(wanted) and not private_reason(package))
     for package, extras in asked:
         selector.add([package], extras)
     chosen = selector.chosen
@@ -155,11 +159,17 @@ def make_plan(
         else:
             fix = f'Name it: Executor(pip=["{pip_pin(package)}"])'
         note = f"{package.name} was not sent to the workers: {why}. {fix}."
-        absent.update((module, note) for module in package.modules if package.name not in replaced)
+        absent.update((module, note) for module in _names_of(package) if package.name not in replaced)
         if package.name not in replaced and not is_for_other_system(package):
-            can_send.update(dict.fromkeys(package.modules, package not in missing and package not in private))
+            can_send.update(dict.fromkeys(_names_of(package), package not in missing and package not in private))
     files = {**files_of(chosen.copied - added, deferred), **_client_files(replaced)}
-    return Plan(request, files, files_of(added), [name for each in deferred for name in each.modules], code.files, absent, can_send)
+    stubs = [name for each in deferred for name in each.modules]
+    return Plan(request, files, files_of(added), stubs, code.files, absent, can_send, code.incomplete)
+
+
+def _names_of(package: Package) -> set[str]:
+    """Those under which a worker notes that it lacks the package."""
+    return {*package.modules, metadata_name(package.name)}
 
 
 def package_request(

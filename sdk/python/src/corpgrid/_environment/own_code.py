@@ -46,6 +46,8 @@ class OwnCode:
         """Named in a string, as for `importlib.import_module`."""
         self.problems: dict[str, str] = {}
         """Why a module stays behind, by its name."""
+        self.incomplete: list[str] = []
+        """The own packages whose files exceed the limits."""
         self._owners: dict[str, list[Package]] = {}
         for package in packages:
             for module in package.modules:
@@ -97,6 +99,7 @@ class OwnCode:
                     if not _SECRET_NAME.search(path):
                         self.files.setdefault(path, file)
             elif name != "corpgrid":
+                self.incomplete.append(name or str(folder))
                 self.problems[f"the modules in {folder} that nothing imports"] = (
                     f"it has over {MAX_UNIMPORTED_FILES}; import those that calls need"
                 )
@@ -106,6 +109,7 @@ class OwnCode:
     def _add_data(self, package: str, folder: Path) -> None:
         found = list(itertools.islice(_data_below(folder), 10 * MAX_UNIMPORTED_FILES + 1))
         if len(found) > 10 * MAX_UNIMPORTED_FILES:
+            self.incomplete.append(package)
             self.problems[f"the data of {package}"] = "its folder has too many files to examine; name them in Executor(files=[...])"
         found = not_ignored(folder, found)
         room = MAX_DATA_BYTES
@@ -113,6 +117,7 @@ class OwnCode:
             if is_secret_file(name := file.relative_to(folder).as_posix()):
                 continue
             if (room := room - size) < 0 or count >= MAX_UNIMPORTED_FILES:
+                self.incomplete.append(package)
                 self.problems[f"the data of {package}"] = f"{name} and larger files exceed the limit; name them in Executor(files=[...])"
                 return
             self.files.setdefault(f"{package.replace('.', '/')}/{name}", file)

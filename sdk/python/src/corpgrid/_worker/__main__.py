@@ -51,11 +51,10 @@ def main(result_limit: str, results: str) -> None:
     if Path(TIMES_FILE).exists():
         set_times(pickle.loads(Path(TIMES_FILE).read_bytes()))
     processes, top = Processes(), os.getcwd()
-    absent = AbsentModules(dict(setup.absent_modules))
     folder = WorkFolder(setup.layout)
     script.install(setup.top, folder.script)
     background.watch(setup.allows_background)
-    sys.meta_path.append(absent)
+    sys.meta_path.append(absent := AbsentModules(dict(setup.absent_modules), top))
     unfinished = processes.fork(output)
     # The sandbox recognizes the listing of an import only if this process has made the folder's finder.
     for name in (top, os.getcwd()):

@@ -13,9 +13,10 @@ from .startup import sitecustomize
 _NOTES = os.path.join(".packages", ".failed-imports")
 
 
-class AbsentModules:
-    def __init__(self, reasons: Mapping[str, str]) -> None:
-        """Watches the Pythons that this process starts from now on."""
+class AbsentModules(sitecustomize.Notes):
+    def __init__(self, reasons: Mapping[str, str], top: str) -> None:
+        """Watches the Pythons that this process starts from now on. `top` is the job's folder."""
+        super().__init__(notes := os.path.join(top, _NOTES))
         self._reasons = reasons
         self._missed: set[str] = set()
         self._in_call: set[str] = set()
@@ -23,11 +24,10 @@ class AbsentModules:
         """By the name of a module that was being imported. Its state lasts longer than a call."""
         self._descriptor: int | None = None
         if reasons:
-            os.makedirs(os.path.dirname(notes := os.path.abspath(_NOTES)), exist_ok=True)
+            os.makedirs(os.path.dirname(notes), exist_ok=True)
             self._descriptor = os.open(notes, os.O_RDONLY | os.O_CREAT, 0o666)
-            self._notes = sitecustomize.Notes(notes)
             os.environ.update({sitecustomize.NOTES_VARIABLE: notes, sitecustomize.PREFIX_VARIABLE: sys.prefix})
-            os.environ["PYTHONPATH"] = os.environ.get("PYTHONPATH", "") + os.pathsep + os.path.dirname(sitecustomize.__file__)
+            os.environ["PYTHONPATH"] = os.path.dirname(sitecustomize.__file__) + os.pathsep + os.environ.get("PYTHONPATH", "")
 
     def find_spec(self, name: str, *_: Any) -> None:
         """As the last of the finders, it also watches this process and its forked children."""
@@ -39,7 +39,7 @@ class AbsentModules:
         if frame and frame.f_globals.get("__package__") == __package__:
             return
         if os.environ.get(WORKER_VARIABLE) != str(os.getpid()):
-            self._notes.find_spec(name)
+            super().find_spec(name)
         self._in_call |= absent
         while frame:
             if frame.f_code.co_name == "<module>" and frame.f_globals.get("__package__") != __package__:
@@ -54,14 +54,18 @@ class AbsentModules:
         noted = b""
         while self._descriptor is not None and (block := os.read(self._descriptor, 2**16)):
             noted += block
-        self._in_call.update(filter(self._reasons.__contains__, os.fsdecode(noted).split()))
+        if noted:
+            self._in_call |= self._reasons.keys() & os.fsdecode(noted).split()
 
     def raise_if_missed(self) -> None:
         """Once it has raised, it always does, because the process may remember that the module is missing."""
         self.read_notes()
-        self._missed.update(self._in_call, *(names for importer, names in self._at_import.items() if importer in sys.modules))
+        if self._in_call or self._at_import:
+            self._missed.update(self._in_call, *(names for importer, names in self._at_import.items() if importer in sys.modules))
         if self._missed:
-            message = f"The program or a library has gone on without the module {min(self._missed)}. {self._reasons[min(self._missed)]}"
+            name = min(self._missed)
+            what = f"metadata of {name.removesuffix('.dist-info')}" if name.endswith(".dist-info") else f"module {name}"
+            message = f"The program or a library has gone on without the {what}. {self._reasons[name]}"
             error = NotReproducibleError("NOT_SENT", message, fix="Make it available, or remove the import or the package.")
             error.modules = sorted(self._missed)
             raise error

@@ -234,9 +234,10 @@ class Runner:
                         self._raise_if_caught()
                     break
                 except Exception as error:
+                    # The program's fallback may have failed, or a library may have raised its own error for a failed import.
+                    if not (isinstance(error, GridError) or (type(error) is ModuleNotFoundError and error.name)):
+                        self._raise_if_caught()
                     if (retries := retries - 1) < 0:
-                        if not isinstance(error, ImportError | GridError):
-                            self._raise_if_caught()  # The program's fallback may have failed.
                         raise
                     print(f"corpgrid: a call raised {type(error).__name__}, and is tried again", file=sys.stderr)
             del args, kwargs, in_function, in_arguments

@@ -59,7 +59,7 @@ if __name__ == "__main__":
         os.chmod(name, 0o200)
     set_times((path, time, 0) for path, time in [*order["times"].items(), *order["folders"].items()])
     before, declared = _times(), set(map(Path, order["products"]))
-    absent = AbsentModules(order["modules"])
+    absent = AbsentModules(order["modules"], os.getcwd())
     code = subprocess.call(["/bin/sh", "-c", order["command"], "sh", os.getcwd()], cwd=folder, env={**os.environ, **order["env"]})
     left = sorted(file for file, time in _times().items() if before.get(file) != time and declared.isdisjoint([file, *file.parents]))
     for file in left:

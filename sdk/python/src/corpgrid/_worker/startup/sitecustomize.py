@@ -7,6 +7,13 @@ NOTES_VARIABLE = "GRID_FAILED_IMPORTS"
 PREFIX_VARIABLE = "GRID_PYTHON_PREFIX"
 
 
+def metadata_name(package: str) -> str:
+    """Stands for the metadata of a package among the names of modules."""
+    import re
+
+    return re.sub(r"[-_.]+", "-", package).lower() + ".dist-info"
+
+
 def names_of(module: str) -> "list[str]":
     """With that of its namespace, which other packages may have brought."""
     is_in_namespace = getattr(sys.modules.get(module.rpartition(".")[0]), "__file__", "") is None
@@ -26,7 +33,17 @@ class Notes:
         except OSError:  # The process has given up its permissions.
             pass
 
+    def find_distributions(self, context: object = None) -> "tuple[()]":
+        if name := getattr(context, "name", None):
+            self.find_spec(metadata_name(name))
+        return ()
 
-# Another Python, such as the system's, would not have the client's packages either.
-if __name__ == "sitecustomize" and os.environ.get(PREFIX_VARIABLE) == sys.prefix:
-    sys.meta_path.append(Notes(os.environ[NOTES_VARIABLE]))
+
+if __name__ == "sitecustomize":
+    # Another Python, such as the system's, would not have the client's packages either.
+    if os.environ.get(PREFIX_VARIABLE) == sys.prefix:
+        sys.meta_path.append(Notes(os.environ[NOTES_VARIABLE]))
+    # This module hides any other of its name. Python ignores the error if there is none.
+    sys.path[:] = [entry for entry in sys.path if entry != os.path.dirname(__file__)]
+    del sys.modules[__name__]
+    __import__(__name__)
