@@ -223,3 +223,54 @@ def test_repetitions_that_never_finish_raise(monkeypatch: pytest.MonkeyPatch) ->
         assert list(executor.map(count, [int] * 2)) == [(1, 0), (2, 0)]
         monkeypatch.setattr("corpgrid._open_job.OpenJob.is_full", property(lambda job: job.shards > 0))
         assert "so were its successors" in str(executor.submit(count).exception())
+
+
+@pytest.mark.parametrize("search", [lambda: os.path.exists("late"), lambda: os.listdir()], ids=["check", "listing"])
+def test_calls_are_not_repeated_with_a_file_that_they_did_not_find(search: Callable[[], object]) -> None:
+    with corpgrid.Executor(1) as executor:
+        executor.submit(lambda: vars(sys).update(found=search())).result()
+        Path("late").touch()
+        assert "cannot be repeated" in str(executor.submit(Path("late").read_text).exception())
+
+
+def test_calls_are_repeated_with_a_new_file_for_which_they_did_not_look() -> None:
+    with corpgrid.Executor(1) as executor:
+        executor.submit(count, lambda: os.path.exists("other")).result()
+        Path("late").write_text("text")
+        assert executor.submit(count, Path("late").read_text).result() == (2, "text")
+
+
+@pytest.mark.parametrize(("name", "seen"), [("feed", "new"), ("temporary", "old")])
+def test_an_open_file_shows_an_edit_but_no_replacement(name: str, seen: str) -> None:
+    Path("feed").write_text("old")
+    with corpgrid.Executor(1, files="feed") as executor:
+        executor.submit(lambda: vars(sys).update(feed=Path("feed").open())).result()  # noqa: SIM115
+        Path(name).write_text("new")
+        os.replace(name, "feed")
+        assert executor.submit(lambda: (vars(sys)["feed"].read(), Path("feed").read_text())).result() == (seen, "new")
+
+
+def test_the_new_files_of_a_sent_project_follow_unless_they_look_secret_or_exceed_the_limit(monkeypatch: pytest.MonkeyPatch) -> None:
+    def read(name: str) -> str:
+        Path("output").write_text(name)
+        return Path(name).read_text()
+
+    monkeypatch.setattr("corpgrid._files.inputs._PROJECT_BYTES", 100)
+    with corpgrid.Executor(1) as executor:
+        for number, name in enumerate(["first", "second", "new/deep/third", "new/deep/fourth"], 1):
+            Path(name).parent.mkdir(parents=True, exist_ok=True)
+            Path(name).write_text(name)
+            assert executor.submit(count, read, name).result() == (number, name)
+        for name, text in {".hidden": "", "db.yaml": "password: correct-horse", "large": " " * 100}.items():
+            Path(name).write_text(text)
+            assert f"found no {name}" in str(executor.submit(read, name).exception())
+
+
+def test_a_changed_variable_does_not_cost_the_state(grid: LocalGrid, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("PHASE", "one")
+    with corpgrid.Executor(1) as executor:
+        for number in range(1, 4):
+            assert executor.submit(count, lambda: os.environ["PHASE"]).result() == (number, "one")
+            monkeypatch.setenv("PHASE", "two")
+            if number == 2:
+                grid.replace_workers()

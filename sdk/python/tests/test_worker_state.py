@@ -558,7 +558,7 @@ def test_variables_the_zone_and_arguments_travel_and_using_a_secret_one_raises(t
         if __name__ == "__main__":
             own.TOKEN, own.HANDLE = "abcd1234efgh", own.sqlite3.connect(":memory:")
             own.connect()
-            with grid() as pool:
+            with grid(2) as pool:
                 for os.environ["MODE"] in "ab":
                     print(pool.submit(lambda: ([os.getenv(each) for each in ("RATE", "MODE", "SSH_TTY")], time.localtime(0)[3])).result())
                 print(pool.submit(lambda: (sys.argv[1:4], own.connect())).result())

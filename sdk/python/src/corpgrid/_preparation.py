@@ -17,7 +17,7 @@ from ._errors import RUN_MAIN_FIX, NotReproducibleError, StartError
 from ._file_set import upload_file_set, upload_times
 from ._files.inputs import Inputs
 from ._files.outputs import Outputs
-from ._files.project import Version, current_version
+from ._files.project import InodeVersion, current_version
 from ._files.updates import upload_updates
 from ._options import INITIALIZER, Options
 from ._outcomes import ONE_WORKER_FIX
@@ -96,7 +96,7 @@ class Session:
             self._unplaced = {*self._package_data} - {own[name] for _, names in layout.modules for name in names}
             self.outputs.versions.clear()
             bundles = upload_bundles(self.connection, files, links)
-            versions = {name: version for name, file in files.items() if (version := self._versions[file])}
+            versions = {name: version[0] for name, file in files.items() if (version := self._versions[file])}
             if versions:
                 listed = pickle.dumps([(name, modified, _private_mode(files[name])) for name, (_, modified, _) in versions.items()], 5)
                 bundles.insert(0, {"object": upload_file_set(self.connection, {TIMES_FILE: listed})})
@@ -152,13 +152,15 @@ class Session:
             if not self.has_unexamined_files:
                 return [], []
             self.has_unexamined_files = False
+            folders = [*self.inputs.add_new(self._versions), *self.inputs.folders()]
             named = {*self.inputs.find(), *self._package_data}
-            earlier, self._versions = self._versions, _versions_of({*named, *self.inputs.folders(), *self._versions})
+            earlier, self._versions = self._versions, _versions_of({*named, *folders, *self._versions})
             changed = {path for path, version in self._versions.items() if version != earlier.get(path)}
             if outside := changed & self._unplaced:
                 message = f"The program has changed {min(outside)}, which the only worker cannot get without losing its state."
                 raise NotReproducibleError("NOT_SENT", message, fix=f"Keep that file below the working directory. {ONE_WORKER_FIX}")
-            return upload_updates(self.connection, self.inputs, changed, named)
+            edited = {path for path in changed if (old := earlier.get(path)) and (new := self._versions[path]) and old[1] == new[1]}
+            return upload_updates(self.connection, self.inputs, changed, edited, named)
 
     def _examine_files(self, files: Iterable[Path], is_idle: bool) -> bool:
         self.has_unexamined_files = False
@@ -201,5 +203,5 @@ def _private_mode(file: Path) -> int:
     return 0 if (mode := file.stat().st_mode) & 0o004 else mode & 0o777
 
 
-def _versions_of(files: Iterable[Path]) -> dict[Path, Version | None]:
+def _versions_of(files: Iterable[Path]) -> dict[Path, InodeVersion | None]:
     return {file: current_version(file) for file in files}

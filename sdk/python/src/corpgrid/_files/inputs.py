@@ -5,14 +5,14 @@ import glob
 import itertools
 import os
 import sys
-from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
+from collections.abc import Callable, Collection, Container, Iterable, Iterator, Mapping
 from pathlib import Path
 
 from .._environment.own_code import not_ignored
 from .._program.secrets import has_secret_content, is_secret_file
 from .._worker.messages import Layout
 from .._worker.patterns import is_cache, literal_start
-from .project import Listing
+from .project import Listing, is_of_tool
 from .record import MIRROR, Miss, Origin
 
 _MAX_FOLDERS = 1000
@@ -34,6 +34,10 @@ class Inputs:
         self._outputs = outputs
         self._added: frozenset[Path] = frozenset()
         """The files and folders of the project, once a call has missed one."""
+        self._seen: dict[Path, set[str]] = {}
+        """The names in the added folders."""
+        self._room = _PROJECT_BYTES
+        """For the files of `add_new`."""
         self._links: dict[Path, Path] = {}
         self._listed: set[Path] = set()
         """The entries that a call has listed, and that cannot be sent."""
@@ -86,11 +90,29 @@ class Inputs:
             folders = {*map(Path, listing.folders)}
             folders = folders if len(folders) <= _MAX_FOLDERS else folders & beside
             self._added |= {path for path in files | folders if self._may_add(path)}
+            self._seen.update((folder, _names_in(folder)) for folder in folders & self._added)
             links = (each for each in map(Path, listing.withheld) if each.name[0] != "." and each.is_symlink() and self._may_add(each))
             targets = {each: cwd / each.resolve().relative_to(cwd.resolve()) for each in links if each.is_dir()}
             self._links = {link: target for link, target in targets.items() if target in self._added and link.parent in self._added}
             self._add_names({each.path for each in misses if each.is_listed} - self._added - self._linked())
         return self._added | self._linked() | self._listed.intersection(each.path for each in misses if each.is_listed)
+
+    def add_new(self, known: Container[Path]) -> list[Path]:
+        """Adds what the program has made in the added folders, because a miss may cost a single worker its state. Returns the folders."""
+        earlier, self._seen = self._seen, {folder: _names_in(folder) for folder in self._seen}
+        new = [folder / name for folder, names in self._seen.items() for name in names - earlier[folder] if not is_of_tool(name)]
+        new = [path for path in new if path.name[0] != "." and not path.is_symlink() and os.access(path, os.R_OK)]
+        with contextlib.suppress(FileNotFoundError):  # The program may still be removing them.
+            below = Listing(str(path) for path in new if path.is_dir() and not os.path.exists(path / "pyvenv.cfg"))
+            files = not_ignored(self._cwd, [path for path in (*new, *map(Path, below.files)) if path not in known and path.is_file()])
+            size = sum(file.stat().st_size for file in files)
+            if new and len(files) <= _PROJECT_FILES and len(below.folders) <= _MAX_FOLDERS and size <= self._room:
+                folders = [*filter(self._may_add, map(Path, below.folders))]
+                self._seen.update((folder, _names_in(folder)) for folder in folders)
+                self._added |= {*folders, *filter(self._may_add, files)}
+                self._room -= size
+                return folders
+        return []
 
     def _add_names(self, listed: set[Path]) -> None:
         """A call that has entered an unsent folder probably walks all of it."""
@@ -243,6 +265,12 @@ def _may_stand_in(path: Path) -> bool:
     with contextlib.suppress(OSError):
         return path.is_dir() or (path.is_file() and path.stat().st_size <= MAX_STAND_IN_BYTES)
     return False
+
+
+def _names_in(folder: Path) -> set[str]:
+    with contextlib.suppress(OSError):
+        return {*os.listdir(folder)}
+    return set()
 
 
 def _entries(folder: Path) -> list[Path]:

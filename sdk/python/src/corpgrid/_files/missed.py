@@ -1,6 +1,7 @@
 """Finds the files of this machine that calls have missed, from their workers' reports and their sandboxes' records."""
 
 import contextlib
+import functools
 import glob
 import itertools
 import json
@@ -8,6 +9,7 @@ import os
 import re
 import subprocess
 import sys
+import time
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import Any, NamedTuple
@@ -27,6 +29,7 @@ from .record import Miss, MissFinder, Origin, named, notes_on
 _MAX_ADVISED = 8
 _MAX_MATCHES = 1_000_000
 _RECORDS_PER_PAGE = 100
+_STAYS = "The only worker cannot get them now, because its earlier calls cannot be repeated."
 
 REPEAT = GridError("REPEAT", "The call has missed a file that the next job has.")
 
@@ -71,6 +74,8 @@ class MissedFiles:
         self._records: tuple[int, Any] | None = None
         self.needs_new_workers = False
         self._has_failed = False
+        self.finds_more: Callable[[], bool] | None = None
+        """Whether the calls of the last `check` have looked for a file that has appeared since. None if they have looked for none."""
 
     def next_results(self) -> None:
         """The records that were read so far may lack the shards of these."""
@@ -78,7 +83,7 @@ class MissedFiles:
 
     def check(self, result: Mapping[str, Any], records: Sequence[Record], sent_at: float) -> list[GridError | None]:
         """For each call of a shard: `REPEAT`, the error that replaces its result, or None."""
-        device = result.get("device")
+        device, self.finds_more = result.get("device"), None
         if not any(record.report for record in records):
             return [self._spoiled.get(device)] * len(records)
         try:
@@ -88,9 +93,12 @@ class MissedFiles:
         discarded = {self._path_of(name): digest for report in reports for name, digest in report.discarded.items()}
         self._explained.update(discarded)
         self._searched.clear()
-        own = [[miss for miss in self._searched_for(report, sent_at) if not _has_stand_in(miss.path, discarded)] for report in reports]
+        searched, recorded = [[*self._searched_for(report, sent_at)] for report in reports], self._recorded(result, sent_at)
+        known = {miss.path for miss in itertools.chain(recorded, *searched)}
+        self.finds_more = functools.partial(self._finds_more, result, reports, known)
+        own = [[miss for miss in misses if not _has_stand_in(miss.path, discarded)] for misses in searched]
         reported = {miss.path for misses in own for miss in misses}
-        shared = [miss for miss in self._recorded(result, sent_at) if miss.path not in reported]
+        shared = [miss for miss in recorded if miss.path not in reported]
         verdicts = []
         for record, report, misses in zip(records, reports, own, strict=True):
             verdict = self._spoiled.get(device) or self._judge([*misses, *(shared if record.report else ())], report, record)
@@ -101,6 +109,15 @@ class MissedFiles:
             self.needs_new_workers |= verdict is REPEAT or bool(self._spoiled)
             verdicts.append(verdict)
         return verdicts
+
+    def _finds_more(self, result: Mapping[str, Any], reports: list[_Report], known: set[Path]) -> bool:
+        self._searched.clear()
+        misses = [miss for report in reports for miss in self._searched_for(report, time.time())]
+        try:
+            misses += self._recorded(result, time.time())
+        except GridError:
+            return True
+        return any(miss.path not in known and miss.how not in ("created", "unsure") for miss in misses)
 
     def delivered(self, error: BaseException | None) -> None:
         """A call has ended, perhaps with an error that the sandbox caused."""
@@ -194,7 +211,7 @@ class MissedFiles:
                 return REPEAT
         # If a call has created a file that this machine has, its delivery decides.
         if misses := [miss for miss in misses if miss.how not in ("created", "unsure")]:
-            return self._error_for(misses, f" {ONE_WORKER_FIX}" if stays and self._add else "")
+            return self._error_for(misses, f" {_STAYS} {ONE_WORKER_FIX}" if stays and self._add else "")
         if strays:
             message = "A call has deleted a file or a folder, or written outside the working directory"
             message += f", which cannot arrive here: {named(strays)}."

@@ -26,7 +26,7 @@ from .._worker.patterns import literal_start, matches
 from .._worker.rename import replace
 from .._worker.system import descriptors_of
 from .names import StoredNames
-from .project import Version, current_version
+from .project import InodeVersion, current_version
 from .returned import ReturnedFiles, link_digest
 
 _BAD_NAME = re.compile(r"\.{0,2}|.*[\x00-\x1f\x7f-\x9f\\\u200c-\u200f\u202a-\u202e\u2066-\u206f\ufeff\ud800-\udfff].*", re.S)
@@ -50,7 +50,7 @@ class Outputs:
         self._lock = threading.Lock()
         self.written: dict[Path, float] = {}
         """When each file of a call was delivered."""
-        self.versions: dict[Path, Version] = {}
+        self.versions: dict[Path, InodeVersion] = {}
         """Of the files and folders that a single worker has delivered, until the session takes them."""
         self._is_single = options.is_single
         self.returned = ReturnedFiles(options.cwd)

@@ -13,6 +13,8 @@ from .._program.secrets import is_secret_file
 
 Version = tuple[int, int, int]
 """A file's size, mtime and ctime. The ctime shows an edit that has kept the others."""
+InodeVersion = tuple[Version, int]
+"""With the inode, which tells a replaced file from an edited one."""
 Versions = dict[str, Version]
 """By absolute path."""
 
@@ -57,11 +59,11 @@ def version_of(status: os.stat_result) -> Version:
     return status.st_size, status.st_mtime_ns, status.st_ctime_ns
 
 
-def current_version(path: Path) -> Version | None:
+def current_version(path: Path) -> InodeVersion | None:
     """Zeros for a folder, and None if nothing is there."""
     try:
         status = path.stat()
-        return (0, 0, 0) if stat.S_ISDIR(status.st_mode) else version_of(status)
+        return ((0, 0, 0), 0) if stat.S_ISDIR(status.st_mode) else (version_of(status), status.st_ino)
     except OSError:
         return None
 

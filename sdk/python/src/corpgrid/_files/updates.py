@@ -13,7 +13,7 @@ from .inputs import MAX_STAND_IN_BYTES, Inputs
 
 
 def upload_updates(
-    connection: Connection, inputs: Inputs, changed: Collection[Path], named: Collection[Path]
+    connection: Connection, inputs: Inputs, changed: Collection[Path], edited: Collection[Path], named: Collection[Path]
 ) -> tuple[list[Update], list[Reference]]:
     """A file that is not `named` is a stand-in, or an output that the program has edited, and may hold a secret by now."""
     updates: list[Update] = []
@@ -26,7 +26,7 @@ def upload_updates(
         status = path.stat()
         is_sent = path.is_file() and (path in named or not (path in inputs.origin.stand_ins or has_secret_content(path)))
         content = f"update-{len(contents)}" if is_sent else None
-        updates.append(Update(name, status.st_mode, min(status.st_size, MAX_STAND_IN_BYTES), status.st_mtime_ns, content))
+        updates.append(Update(name, status.st_mode, min(status.st_size, MAX_STAND_IN_BYTES), status.st_mtime_ns, content, path in edited))
         if content:
             contents[content] = path
         if content or path.is_dir():

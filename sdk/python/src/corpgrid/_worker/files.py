@@ -217,15 +217,16 @@ class WorkFolder:
     def update(self, updates: Sequence[Update], files: Mapping[str, str]) -> None:
         """Makes the changes of the client's program. They are neither outputs nor searches of a call."""
         self._is_updating = True
-        for name, mode, size, modified, content in updates:
+        for name, mode, size, modified, content, is_in_place in updates:
             if (path := os.path.normpath(os.path.join(self._cwd, name))) in self._continued and content is None:
                 continue
-            is_file = content is not None and os.path.isfile(path) and os.access(path, os.R_OK | os.W_OK) and not os.path.islink(path)
+            stays = is_in_place and content and os.path.isfile(path) and os.access(path, os.R_OK | os.W_OK) and not os.path.islink(path)
             if os.path.isdir(path) and not os.path.islink(path):
                 if not stat.S_ISDIR(mode):
                     shutil.rmtree(path)
-            elif os.path.lexists(path) and not is_file:  # A call may hold a file open, so that is written in place.
+            elif os.path.lexists(path) and not stays:
                 os.remove(path)
+                self._continued.pop(path, None)
             for known in (self._known, self._stand_ins, self._modes):
                 known.pop(path, None)
             self._known.pop(path + os.sep, None)

@@ -103,6 +103,8 @@ class Update(NamedTuple):
     modified: int = 0
     content: str | None = None
     """The name of one of the shard's files. Without it, a file becomes a stand-in."""
+    is_in_place: bool = False
+    """The program has edited the file instead of replacing it, so a call that holds it open sees the change."""
 
 
 class Turn(NamedTuple):
