@@ -1,6 +1,7 @@
 """No result comes of going on without a package that only the client has."""
 
 import multiprocessing
+import os
 import subprocess
 import sys
 from collections.abc import Callable, Iterator
@@ -30,12 +31,14 @@ def needs(name):
 def grid(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[None]:
     """The client has the packages `private` and `public`."""
 
-    def describe(*_: object, wanted: frozenset[str], **__: object) -> Environment:
+    def describe(*_: object, wanted: frozenset[str], defers: bool, **__: object) -> Environment:
         can_send = {"private": False, "own-tool.dist-info": False} | ({} if "public" in wanted else {"public": True})
         files = {f".packages/{name}.py": b"" for name in wanted} | {".packages/library.py": LIBRARY.encode()}
         files[".packages/sitecustomize.py"] = b"import sys; sys.is_customized = True"
         bundles = [{"object": corpgrid._preparation.upload_file_set(local, files)}]
-        return Environment({"run": [], "bundles": bundles}, dict.fromkeys(can_send, "The reason."), {}, can_send)
+        return Environment(
+            {"run": [], "bundles": bundles, "env": {"DEFERS": str(defers)}}, dict.fromkeys(can_send, "The reason."), {}, can_send
+        )
 
     monkeypatch.chdir(tmp_path)
     for patch in (local := LocalGrid()).patches():
@@ -120,3 +123,10 @@ def test_a_started_python_runs_its_own_sitecustomize() -> None:
     command = [sys.executable, "-c", "import sys, sitecustomize; print(sitecustomize.sys.is_customized)"]
     with corpgrid.Executor(2) as executor:
         assert executor.submit(subprocess.check_output, command, stderr=subprocess.STDOUT).result() == b"True\n"
+
+
+def test_a_single_worker_gets_its_packages_at_once_and_names_one_that_comes_too_late() -> None:
+    with corpgrid.Executor(1) as executor:
+        executor.submit(print, "not repeatable").result()
+        assert executor.submit(os.getenv, "DEFERS").result() == "False"
+        assert "without the module public" in str(executor.submit(in_library, "public").exception())

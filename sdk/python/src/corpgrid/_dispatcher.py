@@ -627,7 +627,8 @@ class Dispatcher:
                 return value, error, False
             self._is_outdated = True
             if needs_same_process(record, self._options):
-                message = "A call needs a module that its worker lacks, and a new worker would lack the state of the earlier calls."
+                cause = printable(error.message if type(error) is NotReproducibleError else str(error))[:1000]
+                message = f"A call needs a module that its worker lacks, and a new worker would lack the earlier calls' state: {cause}"
                 fix = f"Import the modules that calls need before the first call. {ONE_WORKER_FIX}"
                 return None, NotReproducibleError("NOT_SENT", message, fix=fix), False
             if record.outcome == Outcome.NEEDS_PACKAGES:

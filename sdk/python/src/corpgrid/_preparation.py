@@ -83,7 +83,7 @@ class Session:
                 conda=options.conda,
                 gpu=options.gpus > 0,
                 systems=options.systems,
-                defers=self.defers,
+                defers=self.defers and not options.is_single,  # A new environment may cost that worker its state.
                 wanted=self._wanted,
             )
             own, top = self.environment.own_files, self.packer.top
