@@ -163,19 +163,17 @@ class Runner:
             size = len(shard.records) + shard.kept_bytes + len(payload)
             is_last = item + 1 == len(shard.calls) or (not shard.is_whole and (now - begin > BATCH_SECONDS or size > BATCH_BYTES))
             # Compiled code may have written a file. With many files and short calls, only the last call of a batch looks for it.
-            scans = (
-                is_last
-                or bool(self._folder.written)
-                or background.has_started
-                or (has_waited and self._scan_seconds < max(0.002, now - last))
-            )
-            self._finish(shard, outcome, payload, now - last, scans, has_waited)
+            is_hurried = not (is_last or background.has_started or self._scan_seconds < max(0.002, now - last))
+            scans = is_last or bool(self._folder.written) or background.has_started or (has_waited and not is_hurried)
+            self._finish(shard, outcome, payload, now - last, scans, has_waited, is_hurried and shard.turn is not None)
             shard.finished, last = item + 1, time.perf_counter()
             if is_last or (not shard.is_whole and len(shard.records) > BATCH_BYTES):
                 break
         return True
 
-    def _finish(self, shard: Shard, outcome: Outcome, payload: bytes | bytearray, seconds: float, scans: bool, has_waited: bool) -> None:
+    def _finish(
+        self, shard: Shard, outcome: Outcome, payload: bytes | bytearray, seconds: float, scans: bool, has_waited: bool, is_hurried: bool
+    ) -> None:
         """Records the call, and what it has left."""
         start = time.perf_counter()
         searches = self._folder.take_searches(counts=shard.is_whole)
@@ -187,8 +185,8 @@ class Runner:
                 printed = []
                 raise OversizeError
             if scans or self._folder.patterns:
-                outputs = self._folder.take_outputs(max(0, room), scans, payload, keeps=shard.turn is not None)
-                self._scan_seconds = time.perf_counter() - start
+                outputs = self._folder.take_outputs(max(0, room), scans, payload, shard.turn is not None, is_hurried)
+                self._scan_seconds = self._scan_seconds if is_hurried else time.perf_counter() - start
         except OversizeError:
             outcome, payload = Outcome.TOO_LARGE, b""
         except (OSError, GridError) as error:
@@ -213,7 +211,10 @@ class Runner:
                 if self._state is None:
                     self.start(given, lambda: load_script(function, files))
                 elif given.state != self._state:
-                    raise script_state.Outdated
+                    # A pool's only worker keeps its state, and the variables and arguments with which it has started.
+                    lasting = given.state._replace(variables=self._state.variables, arguments=self._state.arguments)
+                    if not (shard.turn and self._calls and lasting == self._state):
+                        raise script_state.Outdated
                 if self._failed_start:
                     return self._failed_start
                 self._settings.follow(given)
@@ -236,9 +237,10 @@ class Runner:
                         self._raise_if_caught()
                     break
                 except Exception as error:
+                    # The program's fallback may have failed, or a library may have raised its own error for a failed import.
+                    if not (isinstance(error, GridError) or (type(error) is ModuleNotFoundError and error.name)):
+                        self._raise_if_caught()
                     if (retries := retries - 1) < 0:
-                        if not isinstance(error, ImportError | GridError):
-                            self._raise_if_caught()  # The program's fallback may have failed.
                         raise
                     print(f"corpgrid: a call raised {type(error).__name__}, and is tried again", file=sys.stderr)
             del args, kwargs, in_function, in_arguments
