@@ -7,7 +7,7 @@ my ($LOOK_SECONDS, $PATIENT_LOOKS, $MAX_READS) = (0.5, 40, 30);
 my %WAITING_CALLS = $ARCH eq 'x64'
   ? (0 => 'read', 19 => 'read', 7 => 'poll', 271 => 'ppoll', 23 => 'select', 270 => 'select', 232 => 'epoll', 281 => 'epoll', 441 => 'epoll', 61 => 'wait', 247 => 'wait')
   : (63 => 'read', 65 => 'read', 73 => 'ppoll', 72 => 'select', 22 => 'epoll', 441 => 'epoll', 260 => 'wait', 95 => 'wait');
-# When to look at the command next, how often in a row it seemed to wait for input, and whether that is settled.
+# When to look at the command next, how much more often it seemed to wait for input than not, and whether that is settled.
 my ($look_at, $idle_looks, $has_waited);
 # How many ends of file the command has got.
 my $reads;
@@ -85,7 +85,7 @@ sub watch_terminal {
   ioctl $input_master, $TCFLSH, $TCIFLUSH;
   unless ($has_waited) {
     my ($is_waiting, $is_stuck) = waits_for_terminal();
-    $idle_looks = $is_waiting ? $idle_looks + 1 : 0;
+    $idle_looks += $is_waiting ? 1 : $idle_looks && -1;
     # Another task may only pause, and end the command without the one that reads.
     $has_waited = $is_waiting && $is_stuck || $idle_looks >= $PATIENT_LOOKS;
   }
