@@ -1,13 +1,12 @@
 import { posix as path } from 'node:path';
 
-import type { WorkEntry } from '#agent/sandbox/process-tree.ts';
+import type { ProcessTree, WorkEntry } from '#agent/sandbox/process-tree.ts';
 import { followLinks, type InputLinks } from '#contract/data/input-links.ts';
 import type { Entry } from '#runtime/files/file-entry.ts';
 import { parentsOf, pathProblem } from '#runtime/files/relative-path.ts';
 
 import type { OwnLinks } from '../driver.ts';
 import type { CapturedLayers } from './captured-layers.ts';
-import type { BorrowedSandbox } from './sandbox-pool.ts';
 import { planLayers, type WorkPlan } from './working-directory.ts';
 
 /**
@@ -70,9 +69,12 @@ export function planLinkedInputs({ work, view: { workdir, home } }: CapturedLaye
   return { layer, plan: { entries: new Map(created), bytes }, tops, outerFolders, outerTargets, realOf };
 }
 
-/** Adds the linked inputs to a sandbox that has none of the shard's own files. Undefined if it has no room for them. */
-export function withLinkedInputs(borrowed: BorrowedSandbox, linked: LinkedInputs, workdir: string): BorrowedSandbox | undefined {
-  const { tree, shared, own } = borrowed;
+/** What a command gets in a sandbox that has none of the shard's own files yet. Undefined if there is no room for them. */
+export function fitLinkedInputs(
+  { tree, shared, own }: { readonly tree: ProcessTree; readonly shared: WorkPlan; readonly own: WorkPlan },
+  linked: LinkedInputs,
+  workdir: string,
+): { readonly own: WorkPlan; readonly linked: LinkedInputs } | undefined {
   const { layer, plan, tops } = linked;
   const isFolder = ({ kind }: WorkEntry): boolean => kind === 'folder';
   function fits(entry: WorkEntry): boolean {
@@ -89,7 +91,6 @@ export function withLinkedInputs(borrowed: BorrowedSandbox, linked: LinkedInputs
   });
   const others = own.entries.entries().filter(([name]) => !plan.entries.has(name));
   return {
-    ...borrowed,
     own: { entries: new Map([...added, ...others]), bytes: own.bytes + plan.bytes },
     linked: { ...linked, layer: { ...layer, entries } },
   };

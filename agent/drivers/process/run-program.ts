@@ -139,6 +139,8 @@ async function outcomeOf(ran: FinishedRun, borrowed: BorrowedSandbox, { request,
   if (end.startError !== null)
     return failed(startFailure(end.startError, request.process?.argv && commandOf(request).argv[0], hintContext));
   if (!isSuccess(end, request)) {
+    if (borrowed.tree.files().changes !== undefined && /Interrupted system call|\bEINTR\b/i.test(ran.stderr))
+      noteWriterFor(request)(OVERLAY_PROBLEMS.interrupted);
     // Everyone in the tenant sees a failure, but not the log of a session that keeps its home folder.
     const quotable = request.process?.session?.workspace.home === undefined ? ran : { stderr: '' };
     return isOomVictim(end, borrowed.oomKills) ? failed(OOM_REASON, true) : failed(exitFailure(end, quotable, limits, hintContext));
@@ -293,8 +295,6 @@ async function supervise(host: DriverHost, borrowed: BorrowedSandbox, needs: San
     if (hasStarted) cause ??= await scratch.check('ended', output.resultBytes());
     if (end.kind === 'exit' && end.signal === 'SIGXFSZ') cause ??= 'scratch';
     if (end.kind === 'exit' && end.leftovers > 0) cause ??= judgeLeftovers(end.leftovers, background.state(), output);
-    if (!isSuccess(end, request) && tree.files().changes !== undefined && /Interrupted system call|\bEINTR\b/i.test(output.tail('stderr')))
-      noteWriterFor(request)(OVERLAY_PROBLEMS.interrupted);
     return {
       end,
       cause,

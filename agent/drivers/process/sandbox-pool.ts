@@ -15,7 +15,7 @@ import { parentsOf } from '#runtime/files/relative-path.ts';
 import type { DriverContext, Layer, PreparedAttempt } from '../driver.ts';
 import { type CapturedLayers, splitCaptured } from './captured-layers.ts';
 import { LinkLayers } from './link-layers.ts';
-import { type LinkedInputs, planLinkedInputs, withLinkedInputs } from './linked-inputs.ts';
+import { fitLinkedInputs, type LinkedInputs, planLinkedInputs } from './linked-inputs.ts';
 import { settingsBind } from './machine-differences.ts';
 import { followOomKills, type OomKills } from './oom-kills.ts';
 import type { ProgramLimits } from './program-limits.ts';
@@ -252,8 +252,8 @@ export function createSandboxPool(context: DriverContext): SandboxPool {
     // Most shards of a job have the same tops, and can share a sandbox. A top with the machine's software, such as /opt, is read-only.
     for (const tops of [linked.tops, [...linked.tops, ...linked.outerFolders]]) {
       const borrowed = await lendWithView({ ...needs, tops }, { ...captured, work }, mayBeWarm);
-      const ready = withLinkedInputs(borrowed, linked, captured.view.workdir);
-      if (ready !== undefined) return ready;
+      const fitted = fitLinkedInputs(borrowed, linked, captured.view.workdir);
+      if (fitted !== undefined) return { ...borrowed, ...fitted };
       await borrowed.release('keep');
     }
     return undefined;
