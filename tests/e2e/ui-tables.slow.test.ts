@@ -76,6 +76,11 @@ describeRealGridUi('tables and batches', (ui) => {
     await page.getByLabel('First rows only').fill('2');
     await button('Download more-answers.csv').waitFor({ state: 'detached' });
     await button('Run').click();
+    await button('Ask all rows again').waitFor();
+    await page.getByLabel('First rows only').fill('1');
+    await button('Ask all rows again').waitFor({ state: 'detached' });
+    await page.getByLabel('First rows only').fill('2');
+    await button('Run').click();
     await button('Ask all rows again').click();
     await page.getByText('2 of 2 rows answered', { exact: true }).waitFor();
     await page.getByText('These are the first rows only').waitFor();

@@ -139,6 +139,12 @@ it('a pattern enters linked folders, and refuses a broken link until it is exclu
   expect(await shell("corpgrid run --exclude s3/a.csv --each 's*/a.csv' -- cat {file}")).toMatchObject({ code: 0, stdout: '0\n1\n' });
 });
 
+it('a link has its own time, and a shard’s folder keeps a broken one', async () => {
+  const layout = 'mkdir a logs; touch logs/.keep; ln -s $FAR/raw/a.csv a/in; ln -s ../logs/a.log a/log; touch -h -d 2001-02-03 a/in a/log';
+  const { compared } = await project(layout);
+  await compared('stat -c "%F %Y" a/in a/log; stat -L -c %Y a/in; test -e $0/log || echo broken', '', 'a/');
+});
+
 it('a file behind a linked home folder arrives as a copy', async () => {
   const { shell } = await project('cp -r $FAR/raw ..; ln -s ana ../../alias; ln -s $(dirname ~)/alias/raw data');
   const run = await shell("HOME=$(dirname ~)/alias corpgrid run --each 'data/*.csv' -- cat {file}");

@@ -36,7 +36,7 @@ export function fakeGrid(reply: (body: Body) => object = (body) => said(promptOf
     openFile: async (id) => new Response(files[Number(id)]),
     batches: async () => ({ data: batches.toReversed() }),
     async createBatch(order) {
-      const open = { status: 'in_progress', errors: null, output_file_id: null, error_file_id: null, created_at: 0 };
+      const open = { status: 'in_progress', errors: null, output_file_id: null, error_file_id: null, created_at: batches.length };
       batches.push({ ...order, ...open, id: String(batches.length), request_counts: { total: 0, completed: 0, failed: 0 } } as Batch);
       if (grid.losesResponse) throw new GridError('UNREACHABLE', 'the connection broke');
       return batches.at(-1) as Batch;

@@ -2,6 +2,7 @@ import { posix as path } from 'node:path';
 
 import type { ProcessTree, WorkEntry } from '#agent/sandbox/process-tree.ts';
 import { followLinks, type InputLinks } from '#contract/data/input-links.ts';
+import { CAPTURED_ROOT } from '#contract/environments/capture.ts';
 import type { Entry } from '#runtime/files/file-entry.ts';
 import { parentsOf, pathProblem } from '#runtime/files/relative-path.ts';
 
@@ -48,7 +49,7 @@ export function planLinkedInputs({ work, view: { workdir, home } }: CapturedLaye
   for (const name of new Set(own?.entries.flatMap((entry) => parentsOf(`${entry.path}/`)))) {
     const link = path.join(realOf(path.join(workdir, name, '..')) ?? '', path.basename(name));
     const real = realOf(link) ?? '/';
-    sources.set(link.slice(1), name).set(real.slice(1), name);
+    sources.set(real.slice(1), name);
     if (targets.has(link) && !isWithin(workdir, real)) outerTargets.set(link, real);
   }
   const isShared = (real: string): boolean => [workdir, home, '/tmp'].some((folder) => isWithin(real, folder));
@@ -56,7 +57,8 @@ export function planLinkedInputs({ work, view: { workdir, home } }: CapturedLaye
   if (!own || links.length === 0 || [...links, ...outerTargets.values()].some(isShared) || entries.keys().some((name) => pathProblem(name)))
     return undefined;
 
-  const timeOf = (name: string): number | undefined => own.timeOf?.(sources.get(name) ?? path.relative(workdir, `/${name}`));
+  const timeOf = (name: string): number | undefined =>
+    own.timeOf?.(targets.has(`/${name}`) ? `${CAPTURED_ROOT}/${name}` : (sources.get(name) ?? path.relative(workdir, `/${name}`)));
   const layer = { folder: own.folder, entries: [...entries.values()], isOwn: true, timeOf };
   const { entries: planned, bytes } = planLayers([layer]);
   const needed = [...planned.values()].filter((entry) => !isShared(`/${entry.path}`));

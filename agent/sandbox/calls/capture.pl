@@ -126,8 +126,7 @@ sub use_moved {
 
 sub open_captured {
   my ($pid, $path, $flags) = @_;
-  # The command has no controlling terminal. A program that only tests for one also opens it for writing.
-  $has_waited = 1 if $path eq '/dev/tty' && !($flags & $ACCESS_MODE);
+  return lend_terminal($flags) if $input_terminal && $path eq '/dev/tty';
   follow_temporary($path, $flags) if index($path, '/tmp/') >= 0;
   check_creation($path) if $flags & $O_CREAT;
   my $use = !($flags & $O_CREAT) ? 'missing' : ($flags & $O_EXCL_OR_TRUNC) == $O_TRUNC ? 'replaced' : 'created';

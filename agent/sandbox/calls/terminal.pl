@@ -2,7 +2,7 @@
 
 my ($O_RDWR, $O_NOCTTY, $IUTF8, $TCIFLUSH) = (2, 0x100, 0x4000, 0);
 my ($TCGETS, $TCSETS, $TCFLSH, $TIOCSCTTY, $TIOCSWINSZ) = (0x5401, 0x5402, 0x540b, 0x540e, 0x5414);
-my ($TIOCGPTN, $TIOCSPTLCK) = (0x80045430, 0x40045431);
+my ($TIOCGPTN, $TIOCSPTLCK, $NOTIF_ADDFD, $SIGALRM_BIT) = (0x80045430, 0x40045431, 0x40182103, 1 << 13);
 my ($LOOK_SECONDS, $PATIENT_LOOKS, $MAX_READS) = (0.5, 40, 30);
 my %WAITING_CALLS = $ARCH eq 'x64'
   ? (0 => 'read', 19 => 'read', 7 => 'poll', 271 => 'ppoll', 23 => 'select', 270 => 'select', 232 => 'epoll', 281 => 'epoll', 441 => 'epoll', 61 => 'wait', 247 => 'wait')
@@ -34,6 +34,14 @@ sub start_terminal {
   return '/proc/self/fd/' . fileno $input_terminal;
 }
 
+# Answers an open of /dev/tty. A controlling terminal would instead end the background processes together with the first one.
+sub lend_terminal {
+  my $flags = shift;
+  sysopen my $terminal, '/proc/self/fd/' . fileno $input_terminal, $flags & ~$O_CLOEXEC | $O_NOCTTY or return;
+  my $added = syscall $IOCTL, $listener, $NOTIF_ADDFD, pack 'Q x4 L x4 L', $call_id, fileno $terminal, $flags & $O_CLOEXEC;
+  return $added < 0 ? () : $added;
+}
+
 sub command_processes { $$ == 1 ? other_processes() : descendants() }
 
 # The descriptors for which a sleeping task waits. A call with a timeout only looks for a key, and ends without one.
@@ -55,7 +63,7 @@ sub waits_for_terminal {
   my ($is_waiting, $is_stuck) = (0, 1);
   for my $pid (command_processes()) {
     for my $task (map { "/proc/$pid/task/$_" } names("/proc/$pid/task")) {
-      my ($state) = contents("$task/status") =~ /^State:\s*(\w)/m;
+      my ($state, $handled) = contents("$task/status") =~ /^State:\s*(\w).*^SigCgt:\s*\w+(\w{4})$/ms;
       next if $state eq 'Z';
       my ($number, @given) = split ' ', contents("$task/syscall");
       my $name = $WAITING_CALLS{$number};
@@ -63,6 +71,7 @@ sub waits_for_terminal {
       return if $state ne 'S' || $number eq 'running' || !$name && $number && $CALLS[$number];
       my @awaited = map { readlink "/proc/$pid/fd/$_" } awaited_descriptors(0 + $pid, $name, map { hex } @given);
       $is_waiting ||= grep { $_ eq $terminal } @awaited;
+      $is_stuck = 0 if hex($handled) & $SIGALRM_BIT;
       $is_stuck &&= $name eq 'wait' || $name ne 'epoll' && @awaited && !grep { $_ ne $terminal && !/^pipe:/ } @awaited;
     }
   }

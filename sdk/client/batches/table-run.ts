@@ -1,6 +1,7 @@
 import { FILE_LIMIT, MAX_BATCH_LINE_BYTES, MAX_BATCH_LINES } from '#contract/inference/batch-limits.ts';
 import { generatesText } from '#contract/inference/model-kind.ts';
 import { asRelevances } from '#contract/inference/relevance.ts';
+import { nullIfNotFound } from '#runtime/errors.ts';
 import { sha256Of } from '#runtime/files/file-platform.ts';
 
 import { type Batch, BATCH_ENDPOINTS, type CallableModel } from '../api/models.ts';
@@ -27,7 +28,7 @@ export interface StoredAnswers {
   /** By `custom_id`. */
   readonly answers: ReadonlyMap<string, string>;
   /** The newest batch, of any table, that their run knew. Later batches take precedence over these answers. */
-  readonly newest?: string | undefined;
+  readonly newest?: Pick<Batch, 'id' | 'created_at'> | undefined;
 }
 
 export const NO_ANSWERS: StoredAnswers = { batches: [], answers: new Map() };
@@ -93,7 +94,7 @@ export class TableRun {
   readonly #superseded = new Set<string>();
   /** The requests that this run takes from each batch that it has joined. */
   readonly #joined = new Map<string, ReadonlySet<string>>();
-  #newest: string | undefined;
+  #newest: Batch | undefined;
   #askingAgain: 'no' | 'sending' | 'sent' = 'no';
 
   constructor(host: TableHost, plan: Plan) {
@@ -156,18 +157,24 @@ export class TableRun {
   async #readEarlier(): Promise<Joinable[]> {
     const { stored, metadata } = this.#plan;
     const { data: listed } = await this.#retry(() => this.#host.api.batches(SEARCHED_BATCHES));
-    this.#newest = listed[0]?.id;
-    const known = listed.findIndex(({ id }) => id === stored.newest);
+    this.#newest = listed[0];
+    const { id: newest, created_at: storedAt = -1 } = stored.newest ?? {};
+    const isListed = listed.some(({ id }) => id === newest);
+    // A colleague's batch is not listed.
+    const known = listed.findIndex((batch) => (isListed ? batch.id === newest : batch.created_at <= storedAt));
+    // The input may have had another name when its rows were asked again.
+    const isRelated = (batch: Batch): boolean =>
+      batch.metadata?.['table'] === metadata.table || (asksAgain(batch) && batch.metadata?.['model'] === metadata.model);
     const isAllKept = [...stored.answers.keys()].every((id) => this.#requests.has(id));
     const running: Joinable[] = [];
     for (const source of listed.map((batch): Batch | 'stored' => batch).toSpliced(known < 0 ? listed.length : known, 0, 'stored')) {
       if (source === 'stored') {
         for (const [id, answer] of stored.answers)
           if (this.#requests.has(id) && !this.#answers.has(id) && !this.#superseded.has(id)) this.#answers.set(id, answer);
-      } else if (source.metadata?.['table'] !== metadata.table) continue;
+      } else if (!isRelated(source)) continue;
       else if (isAllKept && stored.batches.includes(source.id)) this.#collected.add(source.id);
       // Its files may have been deleted. The requests are then sent again.
-      else if (this.#answers.size < this.#requests.size) running.push(...(await this.#read(source).catch(() => [])));
+      else if (this.#answers.size < this.#requests.size) running.push(...((await this.#read(source).catch(nullIfNotFound)) ?? []));
     }
     return running;
   }
@@ -177,7 +184,7 @@ export class TableRun {
     const { api, follow } = this.#host;
     let batch = listed.status === 'cancelling' ? await follow(() => api.batch(listed.id), hasEnded) : listed;
     if (!hasEnded(batch)) {
-      const joinable = await this.#retry(() => this.#readInput(listed)).catch(() => null);
+      const joinable = await this.#retry(() => this.#readInput(listed)).catch(nullIfNotFound);
       if (joinable !== null) return [joinable];
       // A batch that has ended since has lost its input.
       batch = await this.#retry(() => api.batch(listed.id));
@@ -192,7 +199,7 @@ export class TableRun {
       this.#host.onProgress(`sending ${counted(ids.size, 'request')}`);
       const batch = await this.#submit(lines);
       this.batches = [...this.batches, batch];
-      this.#newest = batch.id;
+      this.#newest = batch;
       this.counts.sent += lines.length;
     }
   }
@@ -213,7 +220,8 @@ export class TableRun {
 
   /** The answers of this run's rows. */
   get stored(): StoredAnswers {
-    return { batches: [...this.#collected], answers: this.#answers, newest: this.#newest };
+    const newest = this.#newest && { id: this.#newest.id, created_at: this.#newest.created_at };
+    return { batches: [...this.#collected], answers: this.#answers, newest };
   }
 
   /** Also has the stored answers of other rows. Later batches may have superseded those, so `newest` stays. */

@@ -1,4 +1,5 @@
 import { followLinks } from '#contract/data/input-links.ts';
+import { CAPTURED_ROOT } from '#contract/environments/capture.ts';
 import { MAX_ROW_BYTES } from '#contract/jobs/shard-table.ts';
 import { ifPossible } from '#runtime/errors.ts';
 import { lstatSync, path, readlinkSync, system } from '#runtime/files/file-platform.ts';
@@ -11,7 +12,7 @@ import type { ShardItem } from './shard-folders.ts';
 const MAX_LINKS_BYTES = MAX_ROW_BYTES / 2;
 
 /** Adds the links that lead to each item's files, and those of its folder that its file set cannot hold. */
-export function withLinks({ folder }: Packing, items: readonly ShardItem[]): readonly ShardItem[] {
+export function withLinks({ folder, times }: Packing, items: readonly ShardItem[]): readonly ShardItem[] {
   if (system === 'win32') return items;
   const targets = new Map<string, string | undefined>();
   function targetOf(step: string): string | undefined {
@@ -41,6 +42,7 @@ export function withLinks({ folder }: Packing, items: readonly ShardItem[]): rea
   return items.map((item) => {
     const links = [...linksOf(item)];
     if (links.length === 0) return item;
+    for (const [link] of links) times.set(CAPTURED_ROOT + link, lstatSync(targets.get(link) ? link : item.location).mtimeMs);
     return { ...item, links: Buffer.byteLength(JSON.stringify(links)) > MAX_LINKS_BYTES ? [] : links };
   });
 }

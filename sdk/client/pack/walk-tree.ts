@@ -1,7 +1,16 @@
 import { isClientRecord } from '#contract/jobs/results-layout.ts';
 import { OBJECT_LIMIT } from '#contract/primitives.ts';
 import { GridError } from '#runtime/errors.ts';
-import { type FolderEntry, listFolder, lstatSync, path, readlinkSync, realpathSync, statSync } from '#runtime/files/file-platform.ts';
+import {
+  type FolderEntry,
+  listFolder,
+  lstatSync,
+  path,
+  readlinkSync,
+  realpathSync,
+  statIfExists,
+  statSync,
+} from '#runtime/files/file-platform.ts';
 import type { Entry, FileEntry } from '#runtime/files/file-entry.ts';
 import { MAX_FILE_SET_ENTRIES } from '#runtime/files/file-set.ts';
 import { linkProblem, pathProblem } from '#runtime/files/relative-path.ts';
@@ -84,7 +93,8 @@ export async function walkTree(packing: Packing, root: string, rules: TreeRules)
       keepTime(prefix + name, lstatSync(location).mtimeMs);
       return null;
     }
-    const file = isLink && rules.followsOuterLinks !== true ? null : fileAt(location, prefix + name);
+    const isTaken = !isLink || (rules.followsOuterLinks === true && statIfExists(location) !== undefined);
+    const file = isTaken ? fileAt(location, prefix + name) : null;
     if (file === null && isLink && rules.followsOuterLinks) (tree.outerLinks ??= []).push(location);
     if (file === null) return isLink ? REASONS.outerLink : REASONS.special;
     tree.files.push(file);

@@ -58,6 +58,12 @@
   let drop: FileDrop;
   let task: UploadTask<TableRunner> | null = null;
   onDestroy(() => task?.close());
+  // The question is about the files and settings with which the run has started.
+  $effect(() => {
+    void [files, settings];
+    if (untrack(() => doubt) !== null) task?.close();
+    doubt = null;
+  });
 
   const refusal = (message: string): GridProblem => new GridProblem({ code: 'BAD_REQUEST', message });
 

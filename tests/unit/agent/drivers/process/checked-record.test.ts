@@ -140,6 +140,8 @@ for (const kind of KINDS)
       [`python3 -c '${POLLS_FOR_KEYS}'`, []],
       [`python3 -c '${READS_IN_BACKGROUND}'`, []],
       ['cat | wc; read line; test -z "$line"', ['']],
+      ['exec 3< /dev/tty; test -t 3', []],
+      [`perl -e '$SIG{ALRM} = sub { exit }; alarm 2; <STDIN>'`, []],
       ['bash -c "read -n 1"', ['']],
       ['bash -c "read line < /dev/tty; true"', ['']],
       [`python3 -c 'import select, sys; select.select([0], [], []); sys.stdin.read()'`, ['']],

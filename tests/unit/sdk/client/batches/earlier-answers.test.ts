@@ -151,3 +151,29 @@ it('continues with --same-weights only if all rows were sent again, and not canc
 it('refuses both options together', async () => {
   await expect(unidentifiedGrid().run(FILES, { ...SAME, ...AGAIN })).rejects.toThrow('discards the answers');
 });
+
+describe('answers that were asked again stay the newest', () => {
+  async function askedAgain(flags = {}) {
+    const grid = unidentifiedGrid();
+    const { stored: old } = await grid.run(FILES);
+    grid.reply = () => said('new');
+    return { grid, old, ...(await grid.run(FILES, { ...AGAIN, ...flags }, 'csv', old)) };
+  }
+
+  it('for a colleague who cannot list that batch', async () => {
+    const { grid, stored } = await askedAgain();
+    grid.api.batches = async () => ({ data: grid.batches.slice(0, 1) });
+    expect((await grid.run(FILES, SAME, 'csv', stored)).text).toBe(tableOf('new'));
+  });
+
+  it('under another name of the input', async () => {
+    const { grid, old } = await askedAgain({ csv: './t.csv' });
+    expect((await grid.run(FILES, SAME, 'csv', old)).text).toBe(tableOf('new'));
+  });
+
+  it('if they cannot be downloaded now', async () => {
+    const { grid, old } = await askedAgain();
+    grid.api.openFile = () => Promise.reject(new GridError('UNREACHABLE', 'the grid does not answer'));
+    await expect(grid.run(FILES, SAME, 'csv', old)).rejects.toThrow('does not answer');
+  });
+});
