@@ -65,6 +65,8 @@ interface Place {
   readonly isMatched: boolean;
   /** The search takes everything, and the path is in no cache. */
   readonly isSwept: boolean;
+  /** The search also passes the path under its real name. */
+  readonly isAlias?: boolean | undefined;
 }
 
 type Input = InputFolder | InputLeaf | undefined;
@@ -138,7 +140,7 @@ class OutputFinder {
   readonly #found = new Map<string, Found>();
   readonly #links: { readonly place: Place; readonly target: string }[] = [];
   /** Links may form a cycle. */
-  readonly #visitedEnds = new Set<string>();
+  readonly #followedLinks = new Set<string>();
   /** Many links to one folder must not multiply the work. */
   #entriesBelowLinks = 0;
 
@@ -175,8 +177,9 @@ class OutputFinder {
     }
   }
 
-  #below({ name, real, isMatched, isSwept }: Place, child: string): Place {
-    return { name: join(name, child), real: join(real, child), isMatched: isMatched || this.#matches(join(name, child)), isSwept };
+  #below(folder: Place, child: string): Place {
+    const name = join(folder.name, child);
+    return { ...folder, name, real: join(folder.real, child), isMatched: folder.isMatched || this.#matches(name) };
   }
 
   async #visitFolder(given: Place, input: Input): Promise<void> {
@@ -234,6 +237,7 @@ class OutputFinder {
 
   async #visitEntry(place: Place, entry: Dirent | Stats, input: Input): Promise<void> {
     const { name, real } = place;
+    if (place.isAlias && this.#isTakenWhole(real)) return;
     if (entry.isDirectory()) return this.#visitFolder(place, input);
     if (input?.type === 'folder' && name === real) this.#addDeletedIn(place, input, new Set());
     if (entry.isSymbolicLink()) return this.#visitLink(place, input);
@@ -268,22 +272,26 @@ class OutputFinder {
     const { name, real } = place;
     const isNamed = this.#named.has(name);
     const ends = this.#search.captured?.ends;
-    if (!isWanted(place) && !isNamed && ends?.leadsOut(real) !== true) return;
+    const isOwn = ends?.isOwn(real) === true;
+    if (!isWanted(place) && !isNamed && !isOwn) return;
     const bytes = readlinkSync(path.join(this.#search.workdir, real), 'buffer');
     const target = bytes.toString().replaceAll(path.sep, '/');
     const isInput = input?.type === 'link' && input.target === target;
-    const end = isInput ? ends?.endOf(real, target) : undefined;
-    // What the command has changed behind its own link returns under the link's path, unless it returns under its own.
-    if (end && (ends?.leadsOut(real) || (place.isMatched && !isNamed && !this.#isTakenWhole(end.real)))) return this.#visitEnd(place, end);
+    // What the command has changed behind its own link returns under the link's path, unless it returns under its real one.
+    const isFollowed = isInput && isOwn && (ends.leadsOut(real) || (this.#search.patterns !== undefined && !isNamed));
+    const end = isFollowed ? ends.endOf(real, target) : undefined;
+    if (end !== undefined) return this.#visitEnd(place, end);
+    if (!isWanted(place) && !isNamed) return;
     if (isInput && (!isNamed || target === STAND_INS)) return;
     if (isUtf8(bytes)) this.#links.push({ place, target });
     else this.#refuse(name, 'is a symbolic link to a name that is not UTF-8', 'remove it');
   }
 
-  async #visitEnd(place: Place, { real, input }: LinkEnd): Promise<void> {
-    if (input.type === 'folder' && this.#visitedEnds.has(real)) return;
-    this.#visitedEnds.add(real);
-    return this.#visitEntry({ ...place, real }, lstatSync(path.join(this.#search.workdir, real)), input);
+  async #visitEnd(place: Place, { real, stats, outerInput }: LinkEnd): Promise<void> {
+    if (this.#followedLinks.has(place.real)) return;
+    this.#followedLinks.add(place.real);
+    const isAlias = !real.startsWith('../');
+    return this.#visitEntry({ ...place, real, isAlias }, stats, isAlias ? this.#inputs.entryAt(real) : outerInput);
   }
 
   /** A link stays one, unless patterns have left out its target. It then stands for what it leads to. */
@@ -301,10 +309,9 @@ class OutputFinder {
       // Without patterns, the link through which it leaves is an input, or is refused itself.
       if (isPortable && (resolved.isMissing || patterns === undefined) && !this.#literals.has(name)) return this.#keepLink(place, target);
       if (!isWanted(place)) return;
-      // The command has moved or staged one of its own files.
+      // The command has moved or staged one of the files behind its own links.
       const end = captured?.ends?.endOf(real, written);
-      if (end?.input.type === 'file')
-        return this.#visitEntry({ ...place, real: end.real }, lstatSync(path.join(workdir, end.real)), undefined);
+      if (end?.stats.isFile() && end.real.startsWith('../')) return this.#visitEntry({ ...place, real: end.real }, end.stats, undefined);
       this.#refuse(name, `is a symbolic link that ${resolved.problem}`, 'remove it, or copy the contents instead');
     } else if (patterns === undefined || (isAbove && !this.#named.has(name))) this.#keepLink(place, target);
     else if (isWanted(place) && !isOnWay && returned.has(resolved.name) && this.#isTakenWhole(resolved.name)) {

@@ -103,6 +103,11 @@ export class InputFolder {
     return below.length === 0 ? child : child.at(below.join('/'));
   }
 
+  entryAt(path: string): InputFolder | InputLeaf | undefined {
+    const cut = path.lastIndexOf('/');
+    return this.at(path.slice(0, Math.max(0, cut)))?.get(path.slice(cut + 1));
+  }
+
   /** Whether nothing is `missing`. */
   isWithin(present: ReadonlySet<string>, ignored: readonly Layer[]): boolean {
     return this.#parts.every(({ layer, branch }) => ignored.includes(layer) || branch.keys().every((name) => present.has(name)));

@@ -1,8 +1,9 @@
-import { realpathSync } from 'node:fs';
+import { lstatSync, realpathSync, type Stats } from 'node:fs';
 import { posix as path } from 'node:path';
 
 import type { Layer, OwnLinks } from '#agent/drivers/driver.ts';
 import { ifPossible } from '#runtime/errors.ts';
+import { parentsOf } from '#runtime/files/relative-path.ts';
 
 import { InputFolder, type InputLeaf } from './input-tree.ts';
 
@@ -16,7 +17,9 @@ interface Folders {
 export interface LinkEnd {
   /** From the working directory on the agent's disk. It starts with `../` if the command saw it outside. */
   readonly real: string;
-  readonly input: InputFolder | InputLeaf;
+  readonly stats: Stats;
+  /** What the command was given there, if it is outside. */
+  readonly outerInput: InputFolder | InputLeaf | undefined;
 }
 
 /** Tells the search for outputs which links lead to a shard's own files. Paths are as in `LinkEnd.real`. */
@@ -24,6 +27,7 @@ export class LinkEnds {
   readonly #links: OwnLinks;
   readonly #folders: Folders;
   readonly #toRoot: string;
+  readonly #outerEnds: ReadonlySet<string>;
   readonly #own: InputFolder;
   readonly #all: InputFolder;
 
@@ -32,25 +36,31 @@ export class LinkEnds {
     this.#links = links;
     this.#folders = folders;
     this.#toRoot = path.relative(folders.workdir, folders.outside);
+    this.#outerEnds = new Set(links.outerTargets.values());
     this.#own = InputFolder.rootOf([links.layer]);
     this.#all = InputFolder.rootOf([...root, links.layer]);
   }
 
-  /** Whether this is one of the links through which the shard's own files are outside the working directory. */
+  isOwn(link: string): boolean {
+    return this.#own.entryAt(this.#inSandbox(link).slice(1))?.type === 'link';
+  }
+
+  /** Whether what a command writes behind this link is an output, although it is outside the working directory. */
   leadsOut(link: string): boolean {
     return this.#links.outerTargets.has(this.#inSandbox(link));
   }
 
-  /** The shard's own file or folder to which a link with this target leads. */
+  /** Undefined unless a link with this target ends in the working directory, or behind a link that `leadsOut`. */
   endOf(link: string, target: string): LinkEnd | undefined {
     const { workdir, seenAs } = this.#folders;
     const end = this.#links.realOf(path.isAbsolute(target) ? target : `${path.dirname(this.#inSandbox(link))}/${target}`) ?? '/';
-    const { dir, base } = path.parse(end.slice(1));
-    const input = this.#own.at(dir)?.get(base) && this.#all.at(dir)?.get(base);
-    const real = end.startsWith(`${seenAs}/`) ? path.relative(seenAs, end) : this.#toRoot + end;
+    const isInside = end.startsWith(`${seenAs}/`);
+    if (!isInside && !parentsOf(`${end}/`).some((step) => this.#outerEnds.has(step))) return undefined;
+    const real = isInside ? path.relative(seenAs, end) : this.#toRoot + end;
     const location = path.join(workdir, real);
     // The command may have removed it, or put a link on the way to it.
-    return input && ifPossible(() => realpathSync(location)) === location ? { real, input } : undefined;
+    if (ifPossible(() => realpathSync(location)) !== location) return undefined;
+    return { real, stats: lstatSync(location), outerInput: isInside ? undefined : this.#all.entryAt(end.slice(1)) };
   }
 
   #inSandbox(real: string): string {

@@ -132,6 +132,14 @@ it('the fingerprint follows the weights of an upstream and the length of truncat
     Object.assign(upstream.card, change);
     await waitUntil('the fingerprint has changed', async () => ((await fingerprint()) ?? before) !== before);
   }
+
+  const alone = await fingerprint();
+  const other = await echoUpstream(() => false);
+  Object.assign(other.card, upstream.card, { meta: { n_params: 7, size: 7 } });
+  const visitor = await grid.startAgent('b', { more: ['--upstream', other.url] });
+  await waitUntil('the fingerprint has both weights', async () => (await fingerprint()) !== alone);
+  await visitor.stop();
+  await waitUntil('the fingerprint has forgotten the visitor', async () => (await fingerprint()) === alone);
 });
 
 it('the user decides about an upstream’s earlier answers, and another agent fails no run', async () => {

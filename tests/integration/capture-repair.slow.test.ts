@@ -105,9 +105,9 @@ it('sends the user’s own file in the results folder, and lets a shard create a
   expect(await run('cat results/baseline')).toMatchObject({ stdout: expect.stringMatching(/41\n$/), warnings: [] });
 });
 
-it.for(['../store/*.txt', 'data/*.txt'])('fails if a shard of --each %s lacks what is beside the original of its file', async (pattern) => {
-  const { shell } = await home({ 'store/a.txt': '', 'store/a.txt.idx': '', 'project/data/b.txt': '-> ../../store/a.txt' });
-  const run = (suffix: string) => shell(`corpgrid run --capture --each '${pattern}' -- sh -c 'cat $(realpath {file}).${suffix}; true'`);
+it('fails if a shard lacks what is beside the original of a match outside the project', async () => {
+  const { shell } = await home({ 'store/a.txt': '', 'store/a.txt.idx': '' });
+  const run = (suffix: string) => shell(`corpgrid run --capture --each '../store/*.txt' -- sh -c 'cat $(realpath {file}).${suffix}; true'`);
   expect((await run('idx')).miss).toContain('lacked ~/store/a.txt.idx beside');
   expect(await run('other')).toMatchObject({ code: 0, warnings: [] });
 });

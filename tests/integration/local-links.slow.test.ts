@@ -101,6 +101,24 @@ it('an edit behind a link of the project returns with a pattern for the link', a
   expect(run, run.stderr).toMatchObject({ code: 0, stdout: '1\nmore\n2\nmore\n', warnings: [] });
 });
 
+it('a pattern finds the files below a link of the project, and finds each once', async () => {
+  const { shell } = await project('mkdir -p runs/a sel; touch runs/a/in.csv runs/shared.csv; ln -s ../runs/a sel/a');
+  const run = (pattern: string) =>
+    shell(`rm -rf results; corpgrid run --each 'sel/*/' --output '${pattern}' -- touch {file}/out.csv; find results -name '*.csv'`);
+  expect([(await run('sel/*/*.csv')).stdout, (await run('**/*.csv')).stdout]).toEqual([
+    'results/sel/a/out.csv\n',
+    'results/runs/a/out.csv\n',
+  ]);
+});
+
+it('returns what a shard writes through a link in its folder, and an absolute link to it', async () => {
+  const { shell } = await project('mkdir a $FAR/scratch; echo 1 > a/in; ln -s $FAR/scratch a/out');
+  const run = await shell(
+    "corpgrid run --each a/ -- sh -c 'cp {file}/in a/out/res; ln -s $(realpath a/out/res) last'; cat results/a/out/res results/last",
+  );
+  expect(run, run.stderr).toMatchObject({ code: 0, stdout: '1\n1\n', warnings: [] });
+});
+
 it('a link that the command has moved returns as a copy of its file', async () => {
   const { shell } = await project(LAYOUTS['links to files elsewhere']);
   const run = await shell("corpgrid run --each 'data/*.csv' -- sh -c 'mkdir done; mv {file} done/'; cat results/done/*");

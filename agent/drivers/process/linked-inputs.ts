@@ -45,7 +45,8 @@ export function planLinkedInputs({ work, view: { workdir, home } }: CapturedLaye
     entries.set(real, { ...entry, path: real });
   }
   // Those that lead to none of its files, as to a shared folder. What a command needs there is a miss.
-  for (const link of targets.keys()) pass(path.join(followLinks(path.dirname(link), pass) ?? '', path.basename(link)));
+  const others = [...targets.keys()].filter((link) => !entries.has(link.slice(1)));
+  for (const link of others) pass(path.join(followLinks(path.dirname(link), pass) ?? '', path.basename(link)));
   for (const name of new Set(own?.entries.flatMap((entry) => parentsOf(`${entry.path}/`)))) {
     const link = path.join(realOf(path.join(workdir, name, '..')) ?? '', path.basename(name));
     const real = realOf(link) ?? '/';
@@ -53,6 +54,10 @@ export function planLinkedInputs({ work, view: { workdir, home } }: CapturedLaye
     if (targets.has(link) && !isWithin(workdir, real)) outerTargets.set(link, real);
   }
   const isShared = (real: string): boolean => [workdir, home, '/tmp'].some((folder) => isWithin(real, folder));
+  for (const link of others.filter((each) => sources.has(path.dirname(each).slice(1)))) {
+    const real = realOf(link) ?? '/';
+    if (!isWithin(workdir, real) && !isShared(real)) outerTargets.set(link, real);
+  }
   const links = [...targets.keys()];
   if (!own || links.length === 0 || [...links, ...outerTargets.values()].some(isShared) || entries.keys().some((name) => pathProblem(name)))
     return undefined;

@@ -35,7 +35,7 @@ export function withLinks({ folder, times }: Packing, items: readonly ShardItem[
     // A match outside the project has another path in its shard, from which its link must lead to the same file.
     if (followLinks(placed, note) !== real) return new Map(item.isLink ? [[placed, real]] : []);
     for (const file of item.tree?.files ?? []) if (file.isLink) followLinks(file.location, note);
-    for (const location of item.tree?.outerLinks ?? []) note(location);
+    for (const location of item.tree?.outerLinks ?? []) followLinks(location, note);
     return links;
   }
 
