@@ -65,8 +65,6 @@ interface Entry {
   definition?: string;
   /** What devices have reported about the file, including those that have disconnected since. */
   kind?: ModelKind | undefined;
-  /** What the upstreams reported about their files at the last offer. It outlasts their outages. */
-  weights?: string | undefined;
   /** The model's server has reported no context. */
   isContextAssumed?: true | undefined;
   /** The devices that offered the model with images, including those that have disconnected since. */
@@ -136,7 +134,6 @@ export class ModelCatalog {
     this.#context.watch(ref, () => {
       // A newer session of the device may have replaced the offer already.
       if (this.#offers.get(device)?.ref === ref) this.#offers.delete(device);
-      for (const entry of this.#pools.values()) if (entry.weights !== undefined) this.#noteWeights(entry);
     });
     this.#forwardOffer(offer);
   }
@@ -241,7 +238,6 @@ export class ModelCatalog {
     for (const entry of this.#pools.values()) {
       if (!gone.some((model) => isServedBy(model, entry.model))) continue;
       entry.ref.withdrawn(offer.device);
-      this.#noteWeights(entry);
       if (!this.#isStoredOrOffered(entry)) this.#close(entry.model.name);
     }
     this.#offers.set(offer.device, offer);
@@ -338,17 +334,11 @@ export class ModelCatalog {
       const entry = this.#entryOf(model);
       if (!this.#firstOffered.has(name)) this.#firstOffered.set(name, sha256);
       entry.kind ??= kind;
-      this.#noteWeights(entry);
       if (entry.model.contextSize === model.contextSize) entry.isContextAssumed = isContextAssumed;
       if (images === true) entry.offering.add(offer.device);
       else entry.offering.delete(offer.device);
       entry.ref.offered(offerOf(offer, offered));
     }
-  }
-
-  #noteWeights(entry: Entry): void {
-    const same = [...this.#offers.values()].flatMap(({ models }) => models.filter((one) => isServedBy(one, entry.model)));
-    if (same.length > 0 && entry.server === undefined) entry.weights = variantsOf(same).weights.toSorted().join() || undefined;
   }
 
   /** The replica of a removed or replaced server is no model. */
@@ -417,7 +407,6 @@ export class ModelCatalog {
     const traits = {
       kind: own === 'text' && settings.template !== undefined ? 'chat' : own,
       isContextAssumed: entry.isContextAssumed,
-      weights: entry.weights,
       architecture: row?.header.architecture,
       images: imageInputOf({ stored: row, serving: this.#serving, offering }),
       hasReadImages: hasPassed(trial ?? row?.trial, 'images'),

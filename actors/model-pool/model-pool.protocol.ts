@@ -370,8 +370,6 @@ export interface FoundModel extends ServerAbilities<boolean> {
   readonly hasUnidentifiedWeights?: boolean | undefined;
   /** For a model server, this identifies its answers in place of the model's hash. See `definitionOf`. */
   readonly definition?: string | undefined;
-  /** Changes with the files that upstreams report for the model. */
-  readonly weights?: string | undefined;
   /** Set if devices offer another model under this name, or if it first meant another upstream model. Requests must use this one. */
   readonly fixedName?: string | undefined;
   /** The grid starts the model's server. */

@@ -118,7 +118,7 @@ it('a table survives a slower run, and a folder’s private files stay private',
   for (const name of ['docs.csv', 'docs.csv.answers']) expect((await stat(path.join(folder, name))).mode & 0o777).toBe(0o600);
 });
 
-it('the fingerprint follows the weights of an upstream and the length of truncated texts', async () => {
+it('the fingerprint follows the length of truncated texts, and an answer has the weights that its upstream reports', async () => {
   const upstream = await echoUpstream(() => false);
   const grid = await startTestGrid();
   Object.assign(upstream.card, { meta: { n_params: 1, size: 1 } });
@@ -126,20 +126,21 @@ it('the fingerprint follows the weights of an upstream and the length of truncat
   await waitUntil('the model is offered', async () => (await grid.client.models()).length > 0);
   const fingerprint = async () => (await grid.client.callableModel('echo').catch(() => undefined))?.fingerprint;
   await grid.client.configureModel('echo', { truncate: true });
-  for (const change of [{ meta: { n_params: 70, size: 70 } }, { max_model_len: 8_192 }]) {
-    const before = await fingerprint();
-    expect(before).toBeDefined();
-    Object.assign(upstream.card, change);
-    await waitUntil('the fingerprint has changed', async () => ((await fingerprint()) ?? before) !== before);
-  }
+  const before = await fingerprint();
+  Object.assign(upstream.card, { max_model_len: 8_192 });
+  await waitUntil('the fingerprint has changed', async () => ((await fingerprint()) ?? before) !== before);
 
-  const alone = await fingerprint();
-  const other = await echoUpstream(() => false);
-  Object.assign(other.card, upstream.card, { meta: { n_params: 7, size: 7 } });
-  const visitor = await grid.startAgent('b', { more: ['--upstream', other.url] });
-  await waitUntil('the fingerprint has both weights', async () => (await fingerprint()) !== alone);
-  await visitor.stop();
-  await waitUntil('the fingerprint has forgotten the visitor', async () => (await fingerprint()) === alone);
+  const { corpgrid } = await userFolder(grid, { 'in.csv': 'id,Text\n1,text\n' });
+  async function reported(): Promise<unknown> {
+    await corpgrid(...COMMAND, '--ask-again');
+    const file = (await grid.client.batches(1)).data[0]?.output_file_id;
+    return file && JSON.parse(await (await grid.client.openFile(file)).text()).response.model_weights;
+  }
+  const [settled, first] = [await fingerprint(), await reported()];
+  expect(first).toEqual(expect.any(String));
+  Object.assign(upstream.card, { meta: { n_params: 70, size: 70 } });
+  await waitUntil('an answer has the new weights', async () => ((await reported()) ?? first) !== first);
+  expect(await fingerprint()).toBe(settled);
 });
 
 it('the user decides about an upstream’s earlier answers, and another agent fails no run', async () => {

@@ -48,7 +48,7 @@ export function fakeGrid(reply: (body: Body) => object = (body) => said(promptOf
       const responses = lines.map((line) => {
         const { custom_id, body } = JSON.parse(line) as { custom_id: string; body: Body };
         grid.sent.push(body);
-        const response = { body: grid.reply(body), model_fingerprint: grid.fingerprint };
+        const response = { body: grid.reply(body), model_fingerprint: grid.fingerprint, model_weights: grid.weights };
         return { custom_id, response, error: null };
       });
       const only = (failed: boolean) => store(responses.filter(({ response }) => 'error' in response.body === failed).reverse());

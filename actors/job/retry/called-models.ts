@@ -7,10 +7,10 @@ import type { CalledModel, JobRow } from '#store/rows.ts';
 /** A model's name can mean another model later, so a job records those that it calls, and those behind the results that it takes. */
 
 /** @param name as the request has it, which may be an alias */
-export function calledModel(name: string, found: Pick<FoundModel, 'model' | 'settings' | 'weights' | 'definition'>): CalledModel {
-  const { model, settings, weights, definition = model.sha256 } = found;
+export function calledModel(name: string, found: Pick<FoundModel, 'model' | 'settings' | 'definition'>): CalledModel {
+  const { model, settings, definition = model.sha256 } = found;
   const { kind, kvCache, sampling, system, effort, templateVariables, template, truncate } = settings;
-  const answering = [model.contextSize, weights, kind, kvCache, sampling, system, effort, templateVariables, template, truncate];
+  const answering = [model.contextSize, kind, kvCache, sampling, system, effort, templateVariables, template, truncate];
   return { name, sha256: definition, settings: sha256Hex(Buffer.from(canonicalJson(JSON.parse(JSON.stringify(answering))))) };
 }
 

@@ -23,11 +23,11 @@ export interface ModelObject {
   readonly input_modalities: readonly ('text' | 'image' | 'audio')[];
 }
 
-export function fingerprintOf(found: Pick<FoundModel, 'model' | 'settings' | 'weights' | 'definition'>): string {
-  const { model, settings, weights, definition = model.sha256 } = found;
+export function fingerprintOf(found: Pick<FoundModel, 'model' | 'settings' | 'definition'>): string {
+  const { model, settings, definition = model.sha256 } = found;
   const { kvCache, sampling, system, effort, template, templateVariables } = settings;
   const truncatedAt = settings.truncate && model.contextSize;
-  const traits = { model: definition, weights, kvCache, sampling, system, effort, template, templateVariables, truncatedAt };
+  const traits = { model: definition, kvCache, sampling, system, effort, template, templateVariables, truncatedAt };
   return sha256Hex(Buffer.from(JSON.stringify(traits))).slice(0, 16);
 }
 

@@ -24,7 +24,7 @@ export interface ResponseBody {
 /** A line of an output file or an error file. A request that never ran has no `response`. */
 export interface ResponseLine {
   readonly custom_id: string;
-  readonly response: { readonly body: ResponseBody; readonly model_fingerprint?: string } | null;
+  readonly response: { readonly body: ResponseBody; readonly model_fingerprint?: string; readonly model_weights?: string } | null;
   readonly error: ResponseBody['error'];
 }
 

@@ -94,6 +94,8 @@ export class TableRun {
   readonly #superseded = new Set<string>();
   /** The requests that this run takes from each batch that it has joined. */
   readonly #joined = new Map<string, ReadonlySet<string>>();
+  /** What the model's servers have reported about their weights during this run. */
+  readonly #weights = new Set<string>();
   #newest: Batch | undefined;
   #askingAgain: 'no' | 'sending' | 'sent' = 'no';
 
@@ -123,7 +125,7 @@ export class TableRun {
   get optionToContinue(): '--same-weights' | '--ask-again' | undefined {
     // Requests that were never sent, or whose batch was given up, would get their earlier answers back.
     const isGivenUp = this.batches.some((batch) => asksAgain(batch) && ['failed', 'cancelled'].includes(batch.status));
-    if (this.#askingAgain === 'sending' || isGivenUp) return '--ask-again';
+    if (this.#askingAgain === 'sending' || isGivenUp || this.#weights.size > 1) return '--ask-again';
     return this.#plan.model.weights_identified ? undefined : '--same-weights';
   }
 
@@ -320,7 +322,10 @@ export class TableRun {
       ids.push(id);
       const [, question] = this.#requests.get(id) ?? [];
       if (question === undefined || this.#answers.has(id) || !isUsable(id)) continue;
-      const isOther = (response?.model_fingerprint ?? fingerprint) !== fingerprint;
+      // The user has vouched for the answers of earlier runs.
+      if (response?.model_weights !== undefined && this.batches.includes(batch)) this.#weights.add(response.model_weights);
+      const hasOtherWeights = this.#weights.size > 1 && response?.model_weights !== [...this.#weights][0];
+      const isOther = hasOtherWeights || (response?.model_fingerprint ?? fingerprint) !== fingerprint;
       const answer = isOther
         ? { reason: 'the model or its settings were changed during the run' }
         : answerOf(response?.body ?? {}, this.#plan.questions);

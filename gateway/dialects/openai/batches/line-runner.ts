@@ -151,12 +151,13 @@ export class LineRunner {
     const { customId, model, before, response } = await running.guard.step(async () => {
       const { custom_id: id, body } = await input.read(line);
       if (running.models.has(body['model'])) this.#models.add(String(body['model']));
-      const known = { customId: id, model: body['model'], before: await this.#fingerprintsOf(body['model']) };
+      const known = { customId: id, model: body['model'], before: await this.#find(body['model']) };
       return { ...known, ...(await this.#start({ by, body, requestId, isOfBatch: true, lane })) };
     }, 'waiting');
     const answer = await response;
     // The settings apply at the start, but the file may be replaced while the line waits.
-    const fingerprints = new Set([...before, ...(answer.status === 200 ? await this.#fingerprintsOf(model) : [])]);
+    const after = answer.status === 200 ? await this.#find(model) : null;
+    const fingerprints = new Set([before, after].flatMap((found) => (found ? fingerprintOf(found) : [])));
     return await running.guard.step(async () => {
       if (running.stopped) return 0;
       if (answer.status === 200) running.models.add(model);
@@ -174,6 +175,7 @@ export class LineRunner {
           body,
           headers,
           model_fingerprint: status === 200 && fingerprints.size > 0 ? [...fingerprints].join() : undefined,
+          model_weights: after?.variants?.weights[0],
         },
         error: null,
       };
@@ -182,10 +184,8 @@ export class LineRunner {
     });
   }
 
-  /** Empty if the model is not found. */
-  async #fingerprintsOf(model: unknown): Promise<string[]> {
-    const found = await findModel(this.#options.context, this.#options.by, String(model)).catch(() => null);
-    return found ? [fingerprintOf(found)] : [];
+  #find(model: unknown): Promise<Awaited<ReturnType<typeof findModel>> | null> {
+    return findModel(this.#options.context, this.#options.by, String(model)).catch(() => null);
   }
 
   /** Resolves when the request has been started or refused. */

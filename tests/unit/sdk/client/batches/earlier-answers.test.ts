@@ -177,3 +177,18 @@ describe('answers that were asked again stay the newest', () => {
     await expect(grid.run(FILES, SAME, 'csv', old)).rejects.toThrow('does not answer');
   });
 });
+
+it.each([
+  [['one', 'two'], 1],
+  [[undefined, 'two'], 0],
+])('a run during which the server reports the weights %j has %d failed rows', async (reported, failed) => {
+  const grid = unidentifiedGrid();
+  grid.reply = (body) => {
+    grid.weights = reported[promptOf(body) === 'x' ? 0 : 1];
+    return said('text');
+  };
+  const run = await grid.plan(FILES, {});
+  await run.start();
+  await run.finish();
+  expect([run.failures().length, run.optionToContinue]).toEqual([failed, failed ? '--ask-again' : '--same-weights']);
+});
