@@ -144,7 +144,11 @@ it('a retry with the present files keeps the links', async () => {
 
 it('--each has a shard for a link among the files of --from', async () => {
   const { shell } = await capturedHome({}, grid);
-  const [job] = (await shell("corpgrid run -- sh -c 'mkdir o; echo 1 > o/a.txt; ln -s a.txt o/b.txt'")).jobs;
+  const [job] = (await shell("corpgrid run -- sh -c 'mkdir o; echo 1 > o/a.txt; ln -s a.txt o/b.txt; ln -s o p'")).jobs;
+  for (const pattern of ['?/a.txt', '?/'])
+    expect(await shell(`corpgrid run --from ${job} --each '${pattern}' -- sh -c 'cat {file} || cat {file}/a.txt'`)).toMatchObject({
+      stdout: '1\n1\n',
+    });
   const run = await shell(`corpgrid run --from ${job} --each 'o/*.txt' -- wc -c {file}`);
   expect(run, run.stderr).toMatchObject({ code: 0, stdout: '2 o/a.txt\n2 o/b.txt\n' });
 });

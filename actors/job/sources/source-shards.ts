@@ -24,28 +24,43 @@ export interface SourceItem {
 const MAX_NAMED_FILES = 5;
 const PACK_BYTES = 64 * MIB;
 
-/** In path order. @throws UnusableSources if a pattern matches nothing */
-export function matchSources(files: readonly (PlacedFile & Partial<SourceFile>)[], patterns: readonly string[]): SourceItem[] {
-  const folders = new Map<string, PlacedFile[]>();
+type Matchable = PlacedFile & Partial<SourceFile>;
+
+function byFolder(files: readonly Matchable[]): Map<string, Matchable[]> {
+  const folders = new Map<string, Matchable[]>();
   for (const file of files) {
     for (const parent of parentsOf(file.path)) (folders.get(parent) ?? folders.set(parent, []).get(parent))?.push(file);
   }
-  const byPath = new Map(files.map((file) => [`/${file.path}`, file]));
-  function targetOf(step: string): string | undefined {
-    const { entry } = byPath.get(step) ?? {};
-    return entry?.type === 'link' ? entry.target : undefined;
-  }
-  /** As in a shell, a link to a file stands for that file. */
-  function regularFileAt({ path, folderModes }: PlacedFile & Partial<SourceFile>): typeof files {
-    const real = byPath.get(followLinks(`/${path}`, targetOf) ?? '');
-    if (real?.entry.type !== 'file') return [];
-    return [real.path === path ? real : { ...real, path, entry: { ...real.entry, path }, folderModes: folderModes ?? [] }];
-  }
+  return folders;
+}
+
+/** As in a shell, a link stands for its file, and a pattern without `**` enters a link to a folder. */
+function filesBehindLinks(files: readonly Matchable[], pattern: string): Matchable[] {
+  const targets = new Map(files.flatMap(({ path, entry }) => (entry.type === 'link' ? [[`/${path}`, entry.target] as const] : [])));
+  if (targets.size === 0) return [];
+  const byPath = new Map(files.map((file) => [file.path, file]));
+  const folders = pattern.includes('**') ? undefined : byFolder(files);
+  const isOnWay = globMatcher(parentsOf(pattern));
+  const renamed = (file: Matchable, path: string): Matchable => ({ ...file, path, entry: { ...file.entry, path }, folderModes: [] });
+  return [...targets.keys()].flatMap((link) => {
+    const name = link.slice(1);
+    const real = followLinks(link, (step) => targets.get(step))?.slice(1) ?? '';
+    const file = byPath.get(real);
+    if (file?.entry.type === 'file') return { ...renamed(file, name), folderModes: byPath.get(name)?.folderModes ?? [] };
+    return (isOnWay(name) ? folders?.get(real) : undefined)?.map((below) => renamed(below, name + below.path.slice(real.length))) ?? [];
+  });
+}
+
+/** In path order. @throws UnusableSources if a pattern matches nothing */
+export function matchSources(files: readonly Matchable[], patterns: readonly string[]): SourceItem[] {
   const items = new Map<string, SourceItem>();
   for (const pattern of patterns) {
     const matches = globMatcher([pattern]);
+    const linked = filesBehindLinks(files, pattern);
+    // A folder keeps its own links.
+    const folders = new Map([...byFolder(linked), ...byFolder(files)]);
     const ofFolders = [...folders].flatMap(([path, below]) => (matches(path) ? { path, isFolder: true, files: withFolders(below) } : []));
-    const matching = files.flatMap((file) => (matches(file.path) ? regularFileAt(file) : []));
+    const matching = [...files, ...linked].filter(({ path, entry }) => entry.type === 'file' && matches(path));
     // A pattern such as `*` makes one shard for each stdout, whatever files those commands have also left.
     const isForStdout = matching.some(({ output }) => output?.kind === 'stdout');
     const ofFiles = matching

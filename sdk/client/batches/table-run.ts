@@ -166,7 +166,8 @@ export class TableRun {
     const known = listed.findIndex((batch) => (isListed ? batch.id === newest : batch.created_at <= storedAt));
     // The input may have had another name when its rows were asked again.
     const isRelated = (batch: Batch): boolean =>
-      batch.metadata?.['table'] === metadata.table || (asksAgain(batch) && batch.metadata?.['model'] === metadata.model);
+      batch.metadata?.['table'] === metadata.table ||
+      (stored.answers.size > 0 && asksAgain(batch) && batch.metadata?.['model'] === metadata.model);
     const isAllKept = [...stored.answers.keys()].every((id) => this.#requests.has(id));
     const running: Joinable[] = [];
     for (const source of listed.map((batch): Batch | 'stored' => batch).toSpliced(known < 0 ? listed.length : known, 0, 'stored')) {
