@@ -36,7 +36,9 @@ function byFolder(files: readonly Matchable[]): Map<string, Matchable[]> {
 
 /** As in a shell, a link stands for its file, and a pattern without `**` enters a link to a folder. */
 function filesBehindLinks(files: readonly Matchable[], pattern: string): Matchable[] {
-  const targets = new Map(files.flatMap(({ path, entry }) => (entry.type === 'link' ? [[`/${path}`, entry.target] as const] : [])));
+  const targets = new Map<string, string>(
+    files.flatMap(({ path, entry }) => (entry.type === 'link' ? [[`/${path}`, entry.target] as const] : [])),
+  );
   if (targets.size === 0) return [];
   const byPath = new Map(files.map((file) => [file.path, file]));
   const folders = pattern.includes('**') ? undefined : byFolder(files);
