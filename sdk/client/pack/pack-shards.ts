@@ -7,19 +7,22 @@ import { GridError } from '#runtime/errors.ts';
 import { path, readChunks } from '#runtime/files/file-platform.ts';
 
 import { isCapturedInAdvance } from './capture-obstacle.ts';
-import { REASONS } from './left-out.ts';
-import { packFileGroups, packFileTable } from './file-shards.ts';
+import type * as FilePacks from './file-shards.ts';
 import { findEach, findFiles, withRealParent } from './find-inputs.ts';
+import { REASONS } from './left-out.ts';
 import { OWN_STDIN, ownInput } from './pack-stdin.ts';
 import { atField, type Packing } from './packing.ts';
 import type { TextSource } from './read-lines.ts';
 import { listShardFolders } from './shard-folders.ts';
-import { withLinks } from './shard-links.ts';
 import { ProductTable } from './sources/product-table.ts';
 import { packRowFile, readRows, type RowFile, rowFilesOf } from './sources/row-files.ts';
 import { type ReadRows, TableWriter } from './table-writer.ts';
 import type { FoundFile } from './walk-files.ts';
 import { refuseSecrets } from './workdir/withhold.ts';
+
+// A job without input files starts faster without these.
+const packFileTable: typeof FilePacks.packFileTable = async (...given) => (await import('./file-shards.ts')).packFileTable(...given);
+const packFileGroups: typeof FilePacks.packFileGroups = async (...given) => (await import('./file-shards.ts')).packFileGroups(...given);
 
 /** A job's shard source whose files have been found, but not read yet. */
 export interface ShardSource {
@@ -75,7 +78,7 @@ export async function findShards(packing: Packing, job: FileWork, { root, output
   const items = each && (await atField('shards.each', listShardFolders(packing, await findReadable(packing, each))));
   const worksHere = path.resolve(packing.folder, typeof job.workdir === 'string' ? job.workdir : '.') === packing.folder;
   const hasOwnPaths = worksHere && (packing.options.startsLikeUser === true || isCapturedInAdvance(job));
-  const files = items && hasOwnPaths ? withLinks(packing, items) : items;
+  const files = items && hasOwnPaths ? (await import('./sources/shard-links.ts')).withLinks(packing, items) : items;
   await refuseSecrets(packing, job, files ?? []);
   if (sources.length > 1) return productOf(packing, job, files, valueFactors(shards), sources);
   if (files !== undefined) return fileTable(files, true, 'shards.each');

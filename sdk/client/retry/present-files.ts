@@ -23,7 +23,7 @@ import { type PackedObject, wholeFileSetOf } from '../pack/packed-object.ts';
 import { Packing, type PackOptions } from '../pack/packing.ts';
 import { RepeatedTable } from '../pack/repeated-table.ts';
 import { listShardFolders } from '../pack/shard-folders.ts';
-import { withLinks } from '../pack/shard-links.ts';
+import { withLinks } from '../pack/sources/shard-links.ts';
 import { TimeOrder } from '../pack/time-order.ts';
 import { isFolder } from '../pack/walk-files.ts';
 import { namedFiles } from '../pack/workdir/named-files.ts';

@@ -87,7 +87,7 @@ export const TESTED: readonly Tested[] = [
   ['gateway/tables/read-result.ts', 'MAX_DATA_FILES', 'a table says that it lacks the result', TABLES],
   ['gateway/tables/result-records.ts', 'MAX_VALUE_LENGTH', 'a table says that it lacks the result', TABLES],
   ['gateway/tables/result-records.ts', 'MAX_FIELDS', 'a table says that it lacks the result', TABLES],
-  ['sdk/client/pack/shard-links.ts', 'MAX_LINKS_BYTES', 'a shard has copies, and is not checked', 'tests/integration/local-links.slow.test.ts › a folder with more links than a row holds gets copies, and says so'],
+  ['sdk/client/pack/sources/shard-links.ts', 'MAX_LINKS_BYTES', 'a shard has copies, and is not checked', 'tests/integration/local-links.slow.test.ts › a folder with more links than a row holds gets copies, and says so'],
   ['agent/drivers/process/working-directory.ts', 'MAX_COPIED.entries', 'inputs are an overlay', OVERLAY],
   ['agent/drivers/process/working-directory.ts', 'MAX_COPIED.bytes', 'inputs are an overlay', OVERLAY],
   ['runtime/files/relative-path.ts', 'MAX_DEPTH', 'an output fails its shard', 'tests/unit/agent/attempt/collect-outputs.test.ts › fails for a match that is too deep'],

@@ -1,15 +1,14 @@
 import { followLinks } from '#contract/data/input-links.ts';
 import { CAPTURED_ROOT } from '#contract/environments/capture.ts';
-import { MAX_ROW_BYTES } from '#contract/jobs/shard-table.ts';
 import { ifPossible } from '#runtime/errors.ts';
 import { lstatSync, path, readlinkSync, system } from '#runtime/files/file-platform.ts';
 
-import type { FoundFile } from './found-file.ts';
-import type { Packing } from './packing.ts';
-import type { ShardItem } from './shard-folders.ts';
+import type { FoundFile } from '../found-file.ts';
+import type { Packing } from '../packing.ts';
+import type { ShardItem } from '../shard-folders.ts';
 
-/** The other half of a row is for the values of further sources. */
-const MAX_LINKS_BYTES = MAX_ROW_BYTES / 2;
+/** Half of `MAX_ROW_BYTES`. The other half is for the values of further sources. */
+const MAX_LINKS_BYTES = 128 * 1024;
 
 /** Adds the links that lead to each item's files, and those of its folder that its file set cannot hold. */
 export function withLinks({ folder, times }: Packing, items: readonly ShardItem[]): readonly ShardItem[] {
