@@ -4,6 +4,7 @@ import multiprocessing
 import os
 import subprocess
 import sys
+import warnings
 from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import Any
@@ -55,7 +56,10 @@ def in_library(name: str) -> Any:
 
 def in_child(method: str, name: str) -> None:
     process = multiprocessing.get_context(method).Process(target=exec, args=(FALLBACK.format(name), {}))
-    process.start()
+    # Python warns of a fork if the worker has a second thread just then, and a call that has printed is not repeated.
+    with warnings.catch_warnings():
+        warnings.simplefilter("ignore", DeprecationWarning)
+        process.start()
     process.join()
 
 

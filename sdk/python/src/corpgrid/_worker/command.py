@@ -13,6 +13,7 @@ from pathlib import Path
 from .._errors import GridError, OutputError
 from . import paths
 from .absent import AbsentModules
+from .rename import replace
 from .times import set_times
 
 ORDER = "order.pickle"
@@ -42,7 +43,7 @@ def _restore_paths(file: Path) -> None:
         with tempfile.NamedTemporaryFile(dir=".", delete=False) as copy:
             copy.writelines(map(paths.client_text, opened))
     shutil.copymode(file, copy.name)
-    os.replace(copy.name, file)
+    replace(copy.name, file)
 
 
 if __name__ == "__main__":
