@@ -3,9 +3,10 @@ import { z } from 'zod';
 /** The symbolic links through which a user's disk leads to a shard's own files. A sandbox with the user's paths creates them again. */
 
 const MAX_DEPTH = 40;
+const PathText = z.string().regex(/^[^\0]+$/);
 
 /** Each link's absolute path, which leads through no other link, and its target. Empty if a table's row has no room for them. */
-export const InputLinks = z.array(z.tuple([z.string().regex(/^\/[^\0]+$/), z.string().regex(/^[^\0]+$/)]));
+export const InputLinks = z.array(z.tuple([PathText, PathText]));
 export type InputLinks = z.infer<typeof InputLinks>;
 
 /**

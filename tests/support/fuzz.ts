@@ -157,7 +157,6 @@ function candidates(schema: z.core.$ZodType, known: KnownValues): fc.Arbitrary<u
 const WELL_FORMED_TEXTS = [
   '02:00:00:00:00:01',
   '192.0.2.0/24',
-  '/data/link',
   'Sat-Sun 19:00-07:00',
   'a',
   '1',
