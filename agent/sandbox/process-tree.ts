@@ -252,6 +252,7 @@ export interface CommandChecks {
   readonly hasUnsentInput: boolean;
   readonly inputType: '' | 'pipe' | 'file' | 'terminal';
   readonly inputBytes: number;
+  readonly hasTerminal: boolean;
 }
 
 export interface TreeCommand {

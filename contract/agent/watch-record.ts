@@ -50,6 +50,8 @@ export const OBSERVATION_KINDS = [
   'input',
   /** The command waited for input from the terminal that stands for its user's, and got an end of file. The subject is empty. */
   'terminal',
+  /** The command has listened to that terminal for a long time without working, but may end by itself. The subject is empty. */
+  'listening',
   /** With `checked`: the command has not touched the shard's own file or folder. The subject is empty. */
   'untouched',
   /**

@@ -44,6 +44,8 @@ export const Capture = z.object({
   inputType: z.enum(['pipe', 'file', 'terminal']).optional(),
   /** The size of an unsent file. */
   inputBytes: z.number().int().nonnegative().optional(),
+  /** The client has a controlling terminal, so a shard can open /dev/tty. */
+  hasTerminal: z.literal(true).optional(),
   /** For `cache`: the hash of the files' times if the command reads them, or of their order for a build tool. */
   times: ObjectRef.shape.sha256.optional(),
   /** The absolute path of the working directory. */
@@ -66,7 +68,7 @@ export const Capture = z.object({
 });
 export type Capture = z.infer<typeof Capture>;
 
-export const InputView = Capture.pick({ hasUnsentInput: true, inputType: true, inputBytes: true });
+export const InputView = Capture.pick({ hasUnsentInput: true, inputType: true, inputBytes: true, hasTerminal: true });
 export type InputView = z.infer<typeof InputView>;
 
 /** Where a sandbox has the working directory, unless it is at the user's own path. */

@@ -149,6 +149,7 @@ it('--each has a shard for a link among the files of --from', async () => {
     expect(await shell(`corpgrid run --from ${job} --each '${pattern}' -- sh -c 'cat {file} || cat {file}/a.txt'`)).toMatchObject({
       stdout: '1\n1\n',
     });
+  expect(await shell(`corpgrid run --from ${job} --each '*/**/b.txt' -- wc -c {file}`)).toMatchObject({ stdout: '2 o/b.txt\n2 p/b.txt\n' });
   const run = await shell(`corpgrid run --from ${job} --each 'o/*.txt' -- wc -c {file}`);
   expect(run, run.stderr).toMatchObject({ code: 0, stdout: '2 o/a.txt\n2 o/b.txt\n' });
 });
@@ -181,6 +182,30 @@ it('a folder with more links than a row holds gets copies, and says so', async (
   const [few, many] = [await count('few'), await count('many')];
   expect([few.stdout, few.stderr.includes('not checked')]).toEqual(['990\n990\n', false]);
   expect([many.stdout, many.stderr]).toEqual(['0\n2000\n', expect.stringContaining('not checked: shard 0 had a copy of its input')]);
+});
+
+it('a link to a system program does not cost a folder its other links', async () => {
+  const { shell } = await project('mkdir a; ln -s /usr/bin/perl a/tool; ln -s /dev/null a/log; ln -s $FAR/raw/a.csv a/in');
+  const script = 'echo x > a/log; readlink a/in a/log; cat a/in';
+  const run = await shell(`corpgrid run --each a/ -- sh -c '${script}'`);
+  expect(run, run.stderr).toMatchObject({ code: 0, stdout: (await shell(script)).stdout });
+  expect(run.stderr).toContain('not checked: shard 0 had a copy');
+});
+
+it('--apply deletes the links of a deleted folder, and not their targets', async () => {
+  const { shell } = await project(
+    'mkdir a; echo 1 > a/own; ln -s $FAR/raw/a.csv a/in; ln -s $FAR/raw a/all; ln -s gone a/broken; ln -s $FAR far',
+  );
+  const run = await shell('corpgrid run --apply --each a/ -- rm -r {file}; ls; cat far/raw/a.csv');
+  expect(run, run.stderr).toMatchObject({ code: 0, stdout: expect.stringMatching(/(^|\n)far\n1\n$/), warnings: [] });
+  expect(await shell('test -e a')).toMatchObject({ code: 1 });
+});
+
+it('--apply gives a link another target, unless its user has done so since', async () => {
+  const { shell } = await project('mkdir a; echo 1 > a/own; ln -s $FAR/raw/a.csv a/in; ln -s $FAR/raw a/all');
+  const [job] = (await shell("corpgrid run --each a/ -- sh -c 'ln -sfn own a/in; ln -sfn own a/all'; rm -r results")).jobs;
+  const applied = await shell(`ln -sfn mine a/in; corpgrid results ${job} --apply`);
+  expect([applied.code, (await shell('readlink a/all a/in')).stdout]).toEqual([1, 'own\nmine\n']);
 });
 
 it('a large file and a large project keep the links', async () => {
@@ -216,14 +241,36 @@ describe('at a terminal', () => {
     expect(run, run.stderr).toMatchObject({ stdout: '     1\tA\n', warnings: [] });
   });
 
-  it.for([
-    `node -e 'setInterval(() => {}, 100).unref(); process.stdin.resume()'`,
-    `sh -c '(while sleep 0.2; do :; done) & read line; kill $!'`,
-    `sh -c 'until read answer; do :; done'`,
-  ])('`%s` ends although it keeps waking or asking', async (command) => {
-    const { shell } = await capturedHome({}, grid);
-    expect(await shell(typed(`corpgrid run -- ${command}`))).toMatchObject({ code: 1, miss: expect.stringContaining('your terminal') });
+  it.for([`node -e 'process.stdin.resume()'`, `sh -c 'until read answer; do :; done'`])(
+    '`%s` fails, because only input can end it',
+    async (command) => {
+      const { shell } = await capturedHome({}, grid);
+      expect(await shell(typed(`corpgrid run -- ${command}`))).toMatchObject({ code: 1, miss: expect.stringContaining('your terminal') });
+    },
+  );
+
+  it('a question on /dev/tty beside piped input fails', async () => {
+    const { shell } = await capturedHome({ 'project/ask.sh': 'while read row; do read answer < /dev/tty; echo $row $answer; done' }, grid);
+    const run = await shell(typed("setsid -cw sh -c 'seq 2 | corpgrid run -- sh ask.sh'"));
+    expect([run.code, run.miss]).toEqual([1, expect.stringContaining('asks on /dev/tty')]);
   });
+
+  it('a command that listens while it pauses gives its result', async () => {
+    const { shell } = await capturedHome({}, grid);
+    const run = await shell(typed(`corpgrid run -- node -e 'process.stdin.resume(); setTimeout(process.exit, 25_000)'`));
+    expect(run, run.stderr).toMatchObject({ code: 0, warnings: [] });
+  });
+
+  it.for([`bash -c 'until read -t 1 answer; do :; done'`, `bash -c 'read -n 1'`])(
+    'the user learns why `%s` does not end',
+    async (command) => {
+      const { shell } = await capturedHome({}, grid);
+      const cancels =
+        'while read first job rest; do case $first in job) id=$(echo $job | cut -c -36) ;; shard) echo $rest; corpgrid cancel $id ;; esac; done';
+      const { stdout } = await shell(`${typed(`corpgrid run -- ${command}`)} 2>&1 | ${cancels}`);
+      expect(stdout).toContain('is idle and listens to its terminal');
+    },
+  );
 
   it('a command that waits for an answer fails, and the advice gives the result', async () => {
     const { shell } = await capturedHome({ 'project/ask.sh': 'read scale; echo ${scale:-1}' }, grid);

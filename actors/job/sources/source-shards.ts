@@ -1,12 +1,14 @@
+import { posix } from 'node:path';
+
 import { followLinks } from '#contract/data/input-links.ts';
 import { sizeText } from '#contract/data/size-text.ts';
 import { MAX_PACKS, MAX_ROW_BYTES, MAX_TABLE_BYTES, type ShardTable, type TableRow } from '#contract/jobs/shard-table.ts';
 import { combinedRows, productProblem, type SourceFactor } from '#contract/jobs/spec/shard-product.ts';
-import { MIB, OBJECT_LIMIT, type ObjectRef } from '#contract/primitives.ts';
+import { MAX_SHARDS, MIB, OBJECT_LIMIT, type ObjectRef } from '#contract/primitives.ts';
 import { StreamHash } from '#runtime/objects/stream-hash.ts';
 import { foldersAbove } from '#runtime/files/file-entry.ts';
 import { encodeListing } from '#runtime/files/file-set.ts';
-import { globMatcher } from '#runtime/files/glob.ts';
+import { escapeGlob, globMatcher, patternsBehind } from '#runtime/files/glob.ts';
 import { comparePaths, parentsOf } from '#runtime/files/relative-path.ts';
 
 import { type SourceBytes, UnusableSources } from './source-bytes.ts';
@@ -34,23 +36,32 @@ function byFolder(files: readonly Matchable[]): Map<string, Matchable[]> {
   return folders;
 }
 
-/** As in a shell, a link stands for its file, and a pattern without `**` enters a link to a folder. */
+/** The files under the names by which a shell's pattern reaches them through links. */
 function filesBehindLinks(files: readonly Matchable[], pattern: string): Matchable[] {
   const targets = new Map<string, string>(
     files.flatMap(({ path, entry }) => (entry.type === 'link' ? [[`/${path}`, entry.target] as const] : [])),
   );
   if (targets.size === 0) return [];
   const byPath = new Map(files.map((file) => [file.path, file]));
-  const folders = pattern.includes('**') ? undefined : byFolder(files);
-  const isOnWay = globMatcher(parentsOf(pattern));
+  const folders = byFolder(files).set('', [...files]);
   const renamed = (file: Matchable, path: string): Matchable => ({ ...file, path, entry: { ...file.entry, path }, folderModes: [] });
-  return [...targets.keys()].flatMap((link) => {
-    const name = link.slice(1);
-    const real = followLinks(link, (step) => targets.get(step))?.slice(1) ?? '';
+  let count = 0;
+  function behind(link: Matchable, name: string, patterns: readonly string[]): Matchable[] {
+    const real = followLinks(`/${link.path}`, (step) => targets.get(step))?.slice(1) ?? '..';
     const file = byPath.get(real);
-    if (file?.entry.type === 'file') return { ...renamed(file, name), folderModes: byPath.get(name)?.folderModes ?? [] };
-    return (isOnWay(name) ? folders?.get(real) : undefined)?.map((below) => renamed(below, name + below.path.slice(real.length))) ?? [];
-  });
+    const isMatch = globMatcher(patterns)(name);
+    if (file?.entry.type === 'file')
+      return isMatch && !pattern.endsWith('/') ? [{ ...renamed(file, name), folderModes: link.folderModes ?? [] }] : [];
+    const rest = patternsBehind(patterns, name).map((each) => `${escapeGlob(name)}/${each}`);
+    if (rest.length === 0 && !(isMatch && pattern.endsWith('/'))) return [];
+    return (folders.get(real) ?? []).flatMap((below) => {
+      if ((count += 1) > MAX_SHARDS) throw new UnusableSources(`${pattern} leads through links to more than ${MAX_SHARDS} files`);
+      const path = posix.join(name, below.path.slice(real.length));
+      const further = below.entry.type === 'link' ? behind(below, path, rest) : [];
+      return further.length > 0 ? further : renamed(below, path);
+    });
+  }
+  return files.flatMap((file) => (file.entry.type === 'link' ? behind(file, file.path, [pattern]) : []));
 }
 
 /** In path order. @throws UnusableSources if a pattern matches nothing */

@@ -75,6 +75,7 @@ export function checksOf(borrowed: BorrowedSandbox, { process }: PreparedAttempt
     hasUnsentInput: view.hasUnsentInput === true,
     inputType: view.inputType ?? '',
     inputBytes: view.inputBytes ?? 0,
+    hasTerminal: view.hasTerminal === true,
   };
 }
 
@@ -227,7 +228,7 @@ export function checkedObservations(
     if (kind === 'listed') return subject === places.work ? [[kind, '.', '']] : [];
     if (kind === 'source') return [[kind, path.relative(places.work, subject).replace(/^~/, './~'), '']];
     if (kind === 'unfound' || kind === 'packages') return view.scope === 'user' ? [[kind, subject, '']] : [];
-    return ['refused', 'incomplete', 'denied', 'connection', 'input', 'terminal', 'untouched'].includes(kind)
+    return ['refused', 'incomplete', 'denied', 'connection', 'input', 'terminal', 'listening', 'untouched'].includes(kind)
       ? [[kind, ofUser(subject), '']]
       : [];
   });
@@ -252,7 +253,9 @@ export function checkedObservations(
   return [
     ['checked', view.workdir.slice(0, MAX_SUBJECT_LENGTH).toWellFormed(), ''],
     ...(checkpoints?.from === undefined ? [] : [['incomplete', 'resumed', ''] satisfies Observation]),
-    ...(process?.links === undefined || borrowed.linked ? [] : [['incomplete', 'link', ''] satisfies Observation]),
+    ...(process?.links === undefined || (borrowed.linked && !borrowed.linked.hasCopies)
+      ? []
+      : [['incomplete', 'link', ''] satisfies Observation]),
     ...[...facts, ...named].map((each): Observation => (isReportable(each[1]) ? each : ['incomplete', 'name', ''])),
   ];
 }

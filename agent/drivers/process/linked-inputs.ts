@@ -3,6 +3,7 @@ import { posix as path } from 'node:path';
 import type { ProcessTree, WorkEntry } from '#agent/sandbox/process-tree.ts';
 import { followLinks, type InputLinks } from '#contract/data/input-links.ts';
 import { CAPTURED_ROOT } from '#contract/environments/capture.ts';
+import { SYSTEM_PATH } from '#contract/environments/machine-paths.ts';
 import type { Entry } from '#runtime/files/file-entry.ts';
 import { parentsOf, pathProblem } from '#runtime/files/relative-path.ts';
 
@@ -22,12 +23,24 @@ export interface LinkedInputs extends OwnLinks {
   readonly tops: readonly WorkEntry[];
   /** The deeper folders outside the working directory, from the root. */
   readonly outerFolders: readonly WorkEntry[];
+  /** Some files are copies in place of their links. */
+  readonly hasCopies?: true;
 }
 
 const isWithin = (folder: string, location: string): boolean => `${location}/`.startsWith(path.join(folder, '/'));
 
+/** The best plan first. The second one is for a sandbox whose system folders are its machine's, and cannot take the user's files. */
+export function* plansOfLinkedInputs(captured: CapturedLayers, given: InputLinks): Generator<LinkedInputs> {
+  const whole = planLinkedInputs(captured, given);
+  if (whole === undefined) return;
+  yield whole;
+  const others = given.filter(([link]) => !SYSTEM_PATH.test(whole.realOf(link) ?? ''));
+  const partial = others.length < given.length ? planLinkedInputs(captured, others) : undefined;
+  if (partial !== undefined) yield { ...partial, hasCopies: true };
+}
+
 /** Undefined if there are no links, or if a link or its end is a folder that the sandbox has for itself. */
-export function planLinkedInputs({ work, view: { workdir, home } }: CapturedLayers, given: InputLinks): LinkedInputs | undefined {
+function planLinkedInputs({ work, view: { workdir, home } }: CapturedLayers, given: InputLinks): LinkedInputs | undefined {
   const own = work.findLast(({ isOwn }) => isOwn);
   const targets = new Map(given);
   const entries = new Map<string, Entry>();

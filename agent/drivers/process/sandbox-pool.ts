@@ -15,7 +15,7 @@ import { parentsOf } from '#runtime/files/relative-path.ts';
 import type { DriverContext, Layer, PreparedAttempt } from '../driver.ts';
 import { type CapturedLayers, splitCaptured } from './captured-layers.ts';
 import { LinkLayers } from './link-layers.ts';
-import { fitLinkedInputs, type LinkedInputs, planLinkedInputs } from './linked-inputs.ts';
+import { fitLinkedInputs, type LinkedInputs, plansOfLinkedInputs } from './linked-inputs.ts';
 import { settingsBind } from './machine-differences.ts';
 import { followOomKills, type OomKills } from './oom-kills.ts';
 import type { ProgramLimits } from './program-limits.ts';
@@ -246,16 +246,16 @@ export function createSandboxPool(context: DriverContext): SandboxPool {
   /** Undefined if the shard has no links, or must have copies in their place. */
   async function lendLinked(needs: SandboxNeeds, captured: CapturedLayers, mayBeWarm: boolean): Promise<BorrowedSandbox | undefined> {
     const { links, worker } = needs.request.process ?? {};
-    const linked = links && worker === undefined && sandbox.layouts?.includes('root') ? planLinkedInputs(captured, links) : undefined;
-    if (linked === undefined) return undefined;
+    if (links === undefined || worker !== undefined || !sandbox.layouts?.includes('root')) return undefined;
     const work = captured.work.filter(({ isOwn }) => !isOwn);
-    // Most shards of a job have the same tops, and can share a sandbox. A top with the machine's software, such as /opt, is read-only.
-    for (const tops of [linked.tops, [...linked.tops, ...linked.outerFolders]]) {
-      const borrowed = await lendWithView({ ...needs, tops }, { ...captured, work }, mayBeWarm);
-      const fitted = fitLinkedInputs(borrowed, linked, captured.view.workdir);
-      if (fitted !== undefined) return { ...borrowed, ...fitted };
-      await borrowed.release('keep');
-    }
+    for (const linked of plansOfLinkedInputs(captured, links))
+      // Most shards of a job have the same tops, and can share a sandbox. A top with the machine's software, such as /opt, is read-only.
+      for (const tops of [linked.tops, [...linked.tops, ...linked.outerFolders]]) {
+        const borrowed = await lendWithView({ ...needs, tops }, { ...captured, work }, mayBeWarm);
+        const fitted = fitLinkedInputs(borrowed, linked, captured.view.workdir);
+        if (fitted !== undefined) return { ...borrowed, ...fitted };
+        await borrowed.release('keep');
+      }
     return undefined;
   }
 

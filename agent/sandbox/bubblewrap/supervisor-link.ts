@@ -29,8 +29,8 @@ export function listOf(fields: readonly Field[]): Field[] {
 /** The arguments of `start_checks` in checks.pl. */
 export function checkFields(checks: CommandChecks | undefined): Field[] {
   if (checks === undefined) return [];
-  const { usesSystem, home, project, ownPath, hasUnsentInput, inputType, inputBytes } = checks;
-  return [usesSystem ? SYSTEM_PATH.source : '', home, project, ownPath, Number(hasUnsentInput), inputType, inputBytes];
+  const { usesSystem, home, project, ownPath, hasUnsentInput, inputType, inputBytes, hasTerminal } = checks;
+  return [usesSystem ? SYSTEM_PATH.source : '', home, project, ownPath, Number(hasUnsentInput), inputType, inputBytes, Number(hasTerminal)];
 }
 
 /** `sourceOf` returns where the supervisor finds a file. */

@@ -138,7 +138,7 @@ sub unfound_before {
 
 sub take_uses {
   tell_use('input', '') if has_read_unsent_input();
-  tell_use('terminal', '') if $input_terminal && $has_waited;
+  tell_use($_, '') for terminal_use();
   return splice @checks;
 }
 

@@ -10,12 +10,13 @@ my ($input_master, $input_terminal);
 
 # Returns the path of the input. The flags are those of `CommandChecks` in ../process-tree.ts.
 sub start_input {
-  my ($path, $is_unsent, $type, $size) = @_;
+  my ($path, $is_unsent, $type, $size, $has_terminal) = @_;
   ($unsent_input, $input_pipe, $input_file, $input_writer, $input_master, $input_terminal) = ();
+  start_terminal() if $has_terminal || $type eq 'terminal';
   $is_unsent &&= !-s $path;
   return pipe_input($path, $is_unsent) if $type eq 'pipe';
   return $path if -s $path;
-  return start_terminal() if $type eq 'terminal';
+  return '/proc/self/fd/' . fileno $input_terminal if $type eq 'terminal';
   return '/dev/null' unless $type || $is_unsent;
   # Every read of a file in memory sets its access time, also if the file is empty.
   my $descriptor = syscall $NUMBER->{memfd_create}, my $name = 'stdin', $SEALABLE_CLOEXEC;

@@ -1,14 +1,18 @@
-# Pseudo-terminals: that of an entered command, and the standard input of a command whose user's is a terminal.
+# Pseudo-terminals: that of an entered command, and that of a command whose user has one.
 
 my ($O_RDWR, $O_NOCTTY, $IUTF8, $TCIFLUSH) = (2, 0x100, 0x4000, 0);
 my ($TCGETS, $TCSETS, $TCFLSH, $TIOCSCTTY, $TIOCSWINSZ) = (0x5401, 0x5402, 0x540b, 0x540e, 0x5414);
 my ($TIOCGPTN, $TIOCSPTLCK, $NOTIF_ADDFD, $SIGALRM_BIT) = (0x80045430, 0x40045431, 0x40182103, 1 << 13);
-my ($LOOK_SECONDS, $PATIENT_LOOKS, $MAX_READS) = (0.5, 40, 30);
+my ($LOOK_SECONDS, $PATIENT_LOOKS, $MAX_READS) = (0.5, 20, 30);
 my %WAITING_CALLS = $ARCH eq 'x64'
-  ? (0 => 'read', 19 => 'read', 7 => 'poll', 271 => 'ppoll', 23 => 'select', 270 => 'select', 232 => 'epoll', 281 => 'epoll', 441 => 'epoll', 61 => 'wait', 247 => 'wait')
-  : (63 => 'read', 65 => 'read', 73 => 'ppoll', 72 => 'select', 22 => 'epoll', 441 => 'epoll', 260 => 'wait', 95 => 'wait');
-# When to look at the command next, how much more often it seemed to wait for input than not, and whether that is settled.
+  ? (0 => 'read', 19 => 'read', 7 => 'poll', 271 => 'ppoll', 23 => 'select', 270 => 'select', 232 => 'epoll', 281 => 'epoll', 202 => 'futex', 61 => 'wait', 247 => 'wait')
+  : (63 => 'read', 65 => 'read', 73 => 'ppoll', 72 => 'select', 22 => 'epoll', 98 => 'futex', 260 => 'wait', 95 => 'wait');
+# Only another task of the command makes these descriptors ready.
+my $INNER_DESCRIPTOR = qr/^(?:pipe:|anon_inode:\[(?:eventfd|signalfd)\])/;
+# When to look at the command next, how much more often it has only listened to the terminal than not, and whether it certainly waits for input.
 my ($look_at, $idle_looks, $has_waited);
+# The tasks' counts of context switches at the last look, if only input could wake them then.
+my $stuck_at;
 # How many ends of file the command has got.
 my $reads;
 
@@ -30,8 +34,7 @@ sub open_terminal {
 
 sub start_terminal {
   ($input_master, $input_terminal) = open_terminal(24, 80);
-  ($look_at, $idle_looks, $has_waited, $reads) = now() + $LOOK_SECONDS;
-  return '/proc/self/fd/' . fileno $input_terminal;
+  ($look_at, $idle_looks, $has_waited, $stuck_at, $reads) = now() + $LOOK_SECONDS;
 }
 
 # Answers an open of /dev/tty. A controlling terminal would instead end the background processes together with the first one.
@@ -44,38 +47,41 @@ sub lend_terminal {
 
 sub command_processes { $$ == 1 ? other_processes() : descendants() }
 
-# The descriptors for which a sleeping task waits. A call with a timeout only looks for a key, and ends without one.
+# Returns whether the call of a sleeping task may end by itself, and the descriptors for which it waits.
 sub awaited_descriptors {
   my ($pid, $name, @given) = @_;
-  return $given[0] if $name eq 'read';
-  return contents("/proc/$pid/fdinfo/$given[0]") =~ /^tfd:\s*(\d+)/mg if $name eq 'epoll';
-  if ($name eq 'poll' && $given[2] & 0x80000000 || $name eq 'ppoll' && !$given[2]) {
-    return unpack '(i x4)*', read_memory($pid, $given[0], 8 * ($given[1] & 0xff));
+  return 0 if $name eq 'wait';
+  return $given[3] if $name eq 'futex';
+  return 0, $given[0] if $name eq 'read';
+  return !($given[3] & 0x80000000), contents("/proc/$pid/fdinfo/$given[0]") =~ /^tfd:\s*(\d+)/mg if $name eq 'epoll';
+  if ($name =~ /poll/) {
+    return $name eq 'poll' ? !($given[2] & 0x80000000) : $given[2], unpack '(i x4)*', read_memory($pid, $given[0], 8 * ($given[1] & 0xff));
   }
-  return if $name ne 'select' || !$given[1] || $given[4];
+  return 1 if $name ne 'select' || !$given[1];
   my $set = read_memory($pid, $given[1], 8);
-  return grep { $_ < $given[0] && vec $set, $_, 1 } 0 .. 63;
+  return $given[4] || $given[0] > 64, grep { $_ < $given[0] && vec $set, $_, 1 } 0 .. 63;
 }
 
-# Returns whether a task waits for the terminal while none works, and whether nothing else can wake the command.
-sub waits_for_terminal {
+# Returns whether a task listens to the terminal while none works, and a value for $stuck_at.
+sub listens_to_terminal {
   my $terminal = readlink '/proc/self/fd/' . fileno $input_terminal;
-  my ($is_waiting, $is_stuck) = (0, 1);
+  my ($listens, $may_wake, $switches);
   for my $pid (command_processes()) {
     for my $task (map { "/proc/$pid/task/$_" } names("/proc/$pid/task")) {
-      my ($state, $handled) = contents("$task/status") =~ /^State:\s*(\w).*^SigCgt:\s*\w+(\w{4})$/ms;
+      my ($state, $handled, $count) = contents("$task/status") =~ /^State:\s*(\w).*^SigCgt:\s*\w+(\w{4})\n.*^voluntary\S+\s*(\d+)/ms;
       next if $state eq 'Z';
       my ($number, @given) = split ' ', contents("$task/syscall");
       my $name = $WAITING_CALLS{$number};
       # A task also sleeps while the supervisor has its call.
       return if $state ne 'S' || $number eq 'running' || !$name && $number && $CALLS[$number];
-      my @awaited = map { readlink "/proc/$pid/fd/$_" } awaited_descriptors(0 + $pid, $name, map { hex } @given);
-      $is_waiting ||= grep { $_ eq $terminal } @awaited;
-      $is_stuck = 0 if hex($handled) & $SIGALRM_BIT;
-      $is_stuck &&= $name eq 'wait' || $name ne 'epoll' && @awaited && !grep { $_ ne $terminal && !/^pipe:/ } @awaited;
+      my ($is_timed, @descriptors) = awaited_descriptors(0 + $pid, $name, map { hex } @given);
+      my @awaited = map { readlink "/proc/$pid/fd/$_" } @descriptors;
+      $listens ||= grep { $_ eq $terminal } @awaited;
+      $may_wake ||= $is_timed || hex($handled) & $SIGALRM_BIT || grep { $_ ne $terminal && !/$INNER_DESCRIPTOR/ } @awaited;
+      $switches .= " $count";
     }
   }
-  return $is_waiting, $is_stuck;
+  return $listens, $listens && !$may_wake && $switches;
 }
 
 # Nobody can type, so each read gets an end of file. A command that keeps asking would never end.
@@ -93,13 +99,17 @@ sub watch_terminal {
   # Nobody reads what the command writes to the terminal.
   ioctl $input_master, $TCFLSH, $TCIFLUSH;
   unless ($has_waited) {
-    my ($is_waiting, $is_stuck) = waits_for_terminal();
-    $idle_looks += $is_waiting ? 1 : $idle_looks && -1;
-    # Another task may only pause, and end the command without the one that reads.
-    $has_waited = $is_waiting && $is_stuck || $idle_looks >= $PATIENT_LOOKS;
+    my ($listens, $switches) = listens_to_terminal();
+    $idle_looks += $listens ? 1 : $idle_looks && -1;
+    # The tasks are read one after the other, so one look may miss a task that has woken another.
+    $has_waited = $switches && $switches eq $stuck_at;
+    $stuck_at = $switches;
   }
   end_input() if $has_waited;
   $rest = $has_waited ? $TICK_SECONDS : $LOOK_SECONDS;
   $look_at = now() + $rest;
   return $rest;
 }
+
+# A command with a timer may end without input, or wait for ever. Only its user can tell.
+sub terminal_use { !$input_terminal ? () : $has_waited ? 'terminal' : $idle_looks >= $PATIENT_LOOKS ? 'listening' : () }

@@ -41,7 +41,8 @@ const DIFFERENCES: Readonly<Record<Difference['kind'], (names: string, origin: J
 const ALTERNATIVES: Readonly<Partial<Record<Difference['kind'], string>>> = {
   software: 'If the command does not need that software, use --clean, with --env for each of your variables that it needs',
   input: 'If the command needs no input, run it with < /dev/null',
-  terminal: 'Pipe the input to the command and add --stdin, or run it with < /dev/null if it needs none',
+  terminal:
+    'Pipe the input to the command and add --stdin, or run it with < /dev/null if it needs none. A program that asks on /dev/tty needs its answer as an option or a variable',
   secret: 'A file that you send is readable on the grid’s machines; --exclude hides it from the command instead',
   unreadable: '--exclude hides it from the command',
   connection: 'Shards cannot reach the servers on your own loopback or sockets; --clean accepts a connection that fails',

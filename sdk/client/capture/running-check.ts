@@ -15,6 +15,8 @@ const PAGES_PER_POLL = 3;
 export class RunningCheck {
   /** Whether a poll has found any record. */
   hasRecord = false;
+  /** A running shard that may wait for typed input. */
+  listening: number | undefined;
   readonly #client: GridClient;
   readonly #job: string;
   readonly #checker: ShardChecker;
@@ -76,6 +78,8 @@ export class RunningCheck {
       // The last record arrives before the result.
       const own = records.flatMap((record) => (record.shard === shard ? { ...record, failed: record.failed || output === null } : []));
       const checked = { ...this.#checker.check({ ...report, seconds }, own), failed: state === 'failed' };
+      if (state === 'leased' && own.some(({ observations }) => observations.some(([kind]) => kind === 'listening')))
+        this.listening ??= shard;
       if (isRemarkable(checked)) this.#found.set(shard, checked);
       else this.#found.delete(shard);
       if (leasedAt === undefined || isMarked(checked)) this.#cleanSince.delete(shard);

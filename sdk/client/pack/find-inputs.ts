@@ -27,6 +27,20 @@ export function placeOf({ folder }: Packing, location: string): string {
   return pathBelow(folder, location) ?? pathBelow(folder, withRealParent(location)) ?? path.basename(location);
 }
 
+/** A link must not send what `exclude` hides, and a job cannot do without its inputs. @throws GridError BAD_SPEC */
+export function refuseExcludedTargets(packing: Packing, files: Iterable<Pick<FoundFile, 'path' | 'location'>>): void {
+  if (!packing.options.exclude?.length) return;
+  const root = realpathSync(packing.folder);
+  for (const { path: name, location } of files) {
+    const real = ifPossible(() => realpathSync(location)) ?? location;
+    const end = isFolder(real) ? '/' : '';
+    const inside = pathBelow(root, real);
+    if (!packing.excludes(inside ? inside + end : name + end, real)) continue;
+    const fix = `exclude ${name} too, or narrow the exclusion so that its target is sent`;
+    throw new GridError('BAD_SPEC', `${name} leads through a link to ${inside ?? real}, which is excluded`, { path: 'exclude', fix });
+  }
+}
+
 function prefixOf(place: string): string {
   return place === '' ? '' : `${place}/`;
 }

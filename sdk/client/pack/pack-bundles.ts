@@ -8,7 +8,7 @@ import { path, realpathSync, statSync } from '#runtime/files/file-platform.ts';
 import { parentsOf } from '#runtime/files/relative-path.ts';
 
 import { counted } from './amounts.ts';
-import { pathBelow, placeOf, withRealParent } from './find-inputs.ts';
+import { pathBelow, placeOf, refuseExcludedTargets, withRealParent } from './find-inputs.ts';
 import { addBundle, packTree } from './pack-tree.ts';
 import { ARCHIVE, atField, type Packing } from './packing.ts';
 import { rowFilesOf } from './sources/row-files.ts';
@@ -114,9 +114,11 @@ async function listInput(packing: Packing, { given, field, location, place }: In
   const check = bundleLimit(given);
   try {
     const real = realpathSync(location);
+    refuseExcludedTargets(packing, [{ path: place, location }]);
     const above = foldersAbove(place, modesAbove(packing, { path: place, location }));
     if (statSync(real).isDirectory()) {
       const tree = await walkTree(packing, real, { prefix: `${place}/`, isFiltered: false, isSentOtherwise: () => false, check });
+      refuseExcludedTargets(packing, tree.files);
       return { ...tree, others: [...above, ...(isEmpty(tree) ? [{ type: 'folder', path: place } as const] : tree.others)] };
     }
     const file = fileAt(real, place);

@@ -92,13 +92,16 @@ export async function findShards(packing: Packing, job: FileWork, { root, output
   };
 }
 
+/** What these reasons leave out is no file that the user's pattern means. */
+const NO_MATCH: ReadonlySet<string> = new Set([REASONS.hidden, REASONS.letterCase, REASONS.link, REASONS.results, REASONS.written]);
+
 /** A match without a shard would be missing in the result. */
 async function findReadable(packing: Packing, patterns: readonly string[]): Promise<FoundFile[]> {
+  const reported = packing.leftOut.length;
   const matches = await findEach(packing, patterns);
-  const unread = packing.leftOut.find(
-    ({ path: name, reason }) =>
-      (reason === REASONS.absent || reason === REASONS.forbidden) && !name.endsWith('/') && !packing.excludes(name),
-  );
+  const unread = packing.leftOut
+    .slice(reported)
+    .find(({ path: name, reason }) => !NO_MATCH.has(reason) && !name.endsWith('/') && !packing.excludes(name));
   if (unread === undefined) return matches;
   const problem = unread.reason === REASONS.absent ? 'is a link whose target does not exist' : unread.reason;
   throw new GridError('BAD_SPEC', `the match ${unread.path} ${problem}`, {

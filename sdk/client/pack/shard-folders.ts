@@ -2,6 +2,7 @@ import type { InputLinks } from '#contract/data/input-links.ts';
 import { GridError } from '#runtime/errors.ts';
 import { realpathSync } from '#runtime/files/file-platform.ts';
 
+import { refuseExcludedTargets } from './find-inputs.ts';
 import type { Packing } from './packing.ts';
 import type { FoundFile } from './walk-files.ts';
 import { bundleLimit, type Tree, walkTree } from './walk-tree.ts';
@@ -16,6 +17,7 @@ export interface ShardItem extends FoundFile {
 export async function listShardFolders(packing: Packing, matches: readonly FoundFile[]): Promise<ShardItem[]> {
   const items: ShardItem[] = [];
   for (const match of matches) items.push(match.isFolder === true ? await listShardFolder(packing, match) : match);
+  for (const item of items) refuseExcludedTargets(packing, [item, ...(item.tree?.files ?? [])]);
   return items;
 }
 

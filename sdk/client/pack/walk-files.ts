@@ -11,7 +11,7 @@ import {
   statSync,
   system,
 } from '#runtime/files/file-platform.ts';
-import { globMatcher } from '#runtime/files/glob.ts';
+import { escapeGlob, globMatcher, patternsBehind } from '#runtime/files/glob.ts';
 import { comparePaths, parentsOf } from '#runtime/files/relative-path.ts';
 
 import { counted } from './amounts.ts';
@@ -31,7 +31,7 @@ export interface Search {
   readonly exclude: readonly string[];
   /** Whether wildcards ignore letter case. */
   readonly ignoresCase?: boolean;
-  /** Takes a link to a file as that file. As in a shell, it enters a link to a folder unless a pattern has `**`. */
+  /** Takes a link to a file as that file. It enters a link to a folder as a shell does. */
   readonly followsLinks: boolean;
   /** Finds folders, and links to folders, instead of files. */
   readonly takesFolders?: boolean;
@@ -89,7 +89,7 @@ export async function walkFiles(packing: Packing, search: Search): Promise<Found
   const matchFile = nearMissMatcher(include, search);
   const folderPatterns = folderPatternsOf(include);
   const matchFolder = folderPatterns === null ? () => true as const : nearMissMatcher(folderPatterns, search);
-  const entersLinks = search.followsLinks && folderPatterns !== null && !include.some((pattern) => pattern.includes('**'));
+  const placedPatterns = include.map((pattern) => escapeGlob(prefix) + pattern);
   const leaveOut = (file: string, reason: string): void => void packing.leftOut.push({ path: prefix + file, reason });
   const unlessWritten = (verdict: boolean | string, location: string): boolean | string =>
     verdict === true && search.skipsWritten ? (packing.writtenReason(location, root) ?? true) : verdict;
@@ -108,6 +108,17 @@ export async function walkFiles(packing: Packing, search: Search): Promise<Found
     else if (!takesFolders && matchFile(file) === true) leaveOut(`${file}/`, REASONS.folder);
   }
 
+  async function visitLinkedFolder(file: string, location: string, entry: FolderEntry): Promise<void> {
+    const behind = patternsBehind(placedPatterns, prefix + file);
+    if (behind.length === 0) return visitFile(file, location, entry);
+    const real = realpathSync(location);
+    if (takesFolders) takeFolder(file, location);
+    const verdict = unlessWritten(true, real);
+    if (typeof verdict === 'string') return leaveOut(`${file}/`, verdict);
+    for (const found of await walkFiles(packing, { ...search, root: real, prefix: `${prefix}${file}/`, include: behind }))
+      files.push(found);
+  }
+
   function visitFile(file: string, location: string, entry: FolderEntry): void {
     const verdict = unlessWritten(matchFile(file), location);
     const isLink = entry.isSymbolicLink();
@@ -118,7 +129,7 @@ export async function walkFiles(packing: Packing, search: Search): Promise<Found
     } else if (verdict !== true) leaveOut(file, verdict);
     else {
       const found = isLink && !search.followsLinks ? null : fileAt(location, prefix + file);
-      if (found === null) leaveOut(file, isLink ? REASONS.link : REASONS.special);
+      if (found === null) leaveOut(file, isLink && (!search.followsLinks || isFolder(location)) ? REASONS.link : REASONS.special);
       else files.push(found);
     }
   }
@@ -130,8 +141,7 @@ export async function walkFiles(packing: Packing, search: Search): Promise<Found
       const location = `${place}${place.endsWith(path.sep) ? '' : path.sep}${entry.name}`;
       try {
         if (entry.isDirectory()) await visitFolder(file, location);
-        else if (entersLinks && entry.isSymbolicLink() && matchFolder(file) === true && isFolder(location))
-          await visitFolder(file, realpathSync(location));
+        else if (search.followsLinks && entry.isSymbolicLink() && isFolder(location)) await visitLinkedFolder(file, location, entry);
         else visitFile(file, location, entry);
       } catch (error) {
         leaveOut(entry.isDirectory() ? `${file}/` : file, unreadableReason(error));

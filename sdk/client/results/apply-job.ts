@@ -61,6 +61,7 @@ export async function applyJob(client: GridClient, job: JobSummary, folder: stri
   const origin = recallOrigin(job.id);
   const outer = origin === undefined || job.isCaptured ? new Set<string>() : outerInputsOf(origin);
   if (job.isCaptured) outer.add(OUTER_OUTPUTS);
+  const submittedAt = origin?.packedAt ?? job.submittedAt;
   const earlier = appliedOf(job.id);
   const done = new Set(earlier?.folder === folder ? earlier.paths : []);
   try {
@@ -90,12 +91,14 @@ export async function applyJob(client: GridClient, job: JobSummary, folder: stri
           if (present.has(path)) return;
           if (differs(path)) refused.push({ path, reason: 'the machines of the quorum disagree' });
           else if (parentsOf(`${path}/`).some((name) => outer.has(name))) refused.push({ path, reason: 'it is outside the project' });
-          // A shard gets a copy of the file to which its own input links.
-          const isLink = path === input.file && local.versionAt(path).startsWith('link ') && !versionAt(path).startsWith('link ');
+          // A job has a copy of each file to which a shard's own input links.
+          const isOwn = input.file !== undefined && `${path}/`.startsWith(input.file.replace(/\/?$/, '/'));
+          const isLink = isOwn && local.versionAt(path).startsWith('link ') && !versionAt(path).startsWith('link ');
           if (isLink && after?.type === 'file') links.set(path, after);
+          const replacesLink = isLink && (after === undefined || after.type === 'link') && timeOf(folder, path) <= submittedAt;
           all.push({
             path,
-            before: [isLink && after === undefined ? local.versionAt(path) : versionAt(path)],
+            before: [replacesLink ? local.versionAt(path) : versionAt(path)],
             after,
             report: { shard, input },
             movedTo: versionOf(after).endsWith(` ${hashAt(path)}`) ? undefined : places.get(hashAt(path)),

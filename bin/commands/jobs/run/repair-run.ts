@@ -105,7 +105,12 @@ export class Repairer {
   /** Checks some shards of the running job. Returns whether `actEarly` has something to do. */
   async poll(signal: AbortSignal): Promise<boolean> {
     const { running, plan, isErrorShown = false } = this.#round;
+    const { listening } = running;
     if (isErrorShown || !(await running.poll(signal))) return false;
+    if (running.listening !== listening)
+      note(
+        `shard ${running.listening} is idle and listens to its terminal, at which nobody can type. If it needs an answer, cancel the job, and pipe that with --stdin`,
+      );
     if (typeof plan === 'object') return this.#mayStop();
     return running.found.some(isMarked) ? this.#rounds.early < MAX_ROUNDS : this.#errors().length > 0;
   }

@@ -1,5 +1,5 @@
 import { once } from 'node:events';
-import { fstatSync, type Stats, statSync } from 'node:fs';
+import { closeSync, fstatSync, openSync, type Stats, statSync } from 'node:fs';
 import { Socket } from 'node:net';
 import { devNull } from 'node:os';
 import { addAbortSignal } from 'node:stream';
@@ -35,8 +35,15 @@ export function standardInput(): AsyncIterable<Uint8Array> {
   return process.stdin;
 }
 
-/** Describes the standard input to the job's shards. It reads nothing: the data may belong to a `while read` loop. */
-export function inputViewOf({ stdin, csv, jsonl, lines, cache }: JobFlags, startsLikeUser: boolean): InputView {
+/** Describes the standard input and the terminal to the job's shards. */
+export function inputViewOf(flags: JobFlags, startsLikeUser: boolean): InputView {
+  const terminal = startsLikeUser ? ifPossible(() => openSync('/dev/tty', 'r')) : undefined;
+  if (terminal !== undefined) closeSync(terminal);
+  return { ...standardInputView(flags, startsLikeUser), ...(terminal !== undefined && { hasTerminal: true }) };
+}
+
+/** It reads nothing: the data may belong to a `while read` loop. */
+function standardInputView({ stdin, csv, jsonl, lines, cache }: JobFlags, startsLikeUser: boolean): InputView {
   const input = ifPossible(() => fstatSync(0));
   if (lines === '-' || jsonl !== undefined || input === undefined) return {};
   const rows = [csv, lines].map((name = '') => ifPossible(() => statSync(name)));

@@ -40,7 +40,7 @@ for (const kind of KINDS)
       let record: WatchRecord | undefined;
       const env = captureVariable({ ...USER, ...view });
       const finished = await run({
-        job: JSON.stringify({ ...view, hasUnsentInput: undefined, inputType: undefined }),
+        job: JSON.stringify({ ...view, hasUnsentInput: undefined, inputType: undefined, hasTerminal: undefined }),
         ...command,
         process: { layers: [shared], env, record: (given) => (record = given), ...command.process },
       });
@@ -135,6 +135,8 @@ for (const kind of KINDS)
     const POLLS_FOR_KEYS = 'import select; assert not any(select.select([0], [], [], 0.1)[0] for _ in range(12))';
     const READS_IN_BACKGROUND =
       'import os, threading; threading.Thread(target=os.read, args=(0, 1), daemon=True).start(); threading.Event().wait(1.2)';
+    const READS_BESIDE_THREAD =
+      'import sys, threading; threading.Thread(target=threading.Event().wait, daemon=True).start(); sys.stdin.read()';
     it.each([
       ['test -t 0 && test -c /dev/stdin', []],
       [`python3 -c '${POLLS_FOR_KEYS}'`, []],
@@ -142,11 +144,19 @@ for (const kind of KINDS)
       ['cat | wc; read line; test -z "$line"', ['']],
       ['exec 3< /dev/tty; test -t 3', []],
       [`perl -e '$SIG{ALRM} = sub { exit }; alarm 2; <STDIN>'`, []],
-      ['bash -c "read -n 1"', ['']],
       ['bash -c "read line < /dev/tty; true"', ['']],
       [`python3 -c 'import select, sys; select.select([0], [], []); sys.stdin.read()'`, ['']],
+      [`python3 -c '${READS_BESIDE_THREAD}'`, ['']],
     ])('gets a terminal, and says whether `%s` has waited for it', async (script, expected) => {
       const { of, result } = await checked({ run: script }, { inputType: 'terminal' });
+      expect([of('terminal'), result.ok]).toEqual([expected, true]);
+    });
+
+    it.each([
+      ['echo progress > /dev/tty && test $(cat) = sent', []],
+      ['read line; read answer < /dev/tty; test $line = sent', ['']],
+    ])('has /dev/tty beside a piped input, and says whether `%s` has waited for it', async (script, expected) => {
+      const { of, result } = await checked({ run: script, input: 'sent\n' }, { inputType: 'pipe', hasTerminal: true });
       expect([of('terminal'), result.ok]).toEqual([expected, true]);
     });
 

@@ -1,3 +1,4 @@
+import { execFileSync } from 'node:child_process';
 import { chmodSync, symlinkSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
 
@@ -88,6 +89,38 @@ describe('one shard for each file', () => {
       'results/ was written by a download',
     ]);
   });
+
+  it.each(['d/**/*.txt', '**/*.txt', 'd/**/s/*.txt', 'd/*/**/*.txt', '*/*/*/*.txt', 'd/{l,r/l}/*.txt', '*/l/**'])(
+    'enters the links that bash enters for %s',
+    async (pattern) => {
+      const folder = await folderWith({ 'o/a.txt': 'a', 'o/s/b.txt': 'b', 'o/s/t/c.txt': 'c', 'd/r/x.txt': 'x' });
+      for (const [name, target] of Object.entries({ 'd/l': '../o', 'd/r/l': '../../o', 'd/self': '.' }))
+        symlinkSync(target, path.join(folder, name));
+      const script = `for name in ${pattern}; do test -d $name || echo $name; done`;
+      const expected = execFileSync('bash', ['-O', 'globstar', '-c', script], { cwd: folder, encoding: 'utf8' }).trim().split('\n');
+      expect((await rowsOf(await packIn(folder, each(pattern)))).map((row) => row.path)).toEqual(expected.sort());
+    },
+  );
+
+  it.each([
+    ['/dev/null', 'the match in/b is not a regular file'],
+    ['b', 'the match in/b cannot be read (ELOOP)'],
+  ])('refuses a match that links to %s, until it is excluded', async (target, message) => {
+    const folder = await folderWith({ 'in/a': 'a' });
+    symlinkSync(target, path.join(folder, 'in/b'));
+    await expect(packIn(folder, each('in/*'))).rejects.toThrow(message);
+    expect(await inputsOf(await packIn(folder, { ...each('in/*'), exclude: ['in/b'] }))).toEqual([['in/a', 'a']]);
+  });
+
+  it.each([each('in/*'), each('in/'), each('all/*'), { run: 'true', inputs: ['in/b'] }, { run: 'true', inputs: ['all'] }])(
+    'sends no excluded file through a link with %j',
+    async (job) => {
+      const folder = await folderWith({ 'in/a': 'a', 'raw/patients': 'private' });
+      symlinkSync('../raw/patients', path.join(folder, 'in/b'));
+      symlinkSync('raw', path.join(folder, 'all'));
+      await expect(packIn(folder, { ...job, exclude: ['raw'] })).rejects.toThrow(/leads through a link to raw.*, which is excluded/);
+    },
+  );
 
   it.each([
     ['in/*.mov', 'no file matches in/*.mov (in/A.MOV matches the pattern only in another letter case)'],
