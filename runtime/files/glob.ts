@@ -42,16 +42,18 @@ export function globMatcher(patterns: readonly string[], { ignoresCase = false }
 }
 
 /**
- * The patterns that remain for the entries behind a link to a folder. As in bash, a `**` after the first part may end at the link, and none
+ * The patterns that remain for the entries behind a link to a folder. As in bash, a `**` may end at the link unless it starts the pattern, and none
  * continues behind it. So the search ends also if links form a cycle.
  */
 export function patternsBehind(patterns: readonly string[], link: string): string[] {
   const names = link.split('/');
   return patterns
-    .flatMap((pattern) => alternativesOf(pattern).map(partsOf))
-    .flatMap((parts) => {
+    .flatMap((pattern) => alternativesOf(pattern))
+    .flatMap((pattern) => {
+      const parts = partsOf(pattern);
       const tokens = parts.map((part) => partToken(part, false));
-      const endsAtLink = (count: number): boolean => (count > 1 || parts[0] !== '**') && matches(tokens.slice(0, count), names, isVisible);
+      const endsAtLink = (count: number): boolean =>
+        (count > 1 || !pattern.startsWith('**/')) && matches(tokens.slice(0, count), names, isVisible);
       return parts.flatMap((_, n) => (endsAtLink(n) ? parts.slice(n).join('/') : []));
     });
 }

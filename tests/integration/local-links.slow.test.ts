@@ -261,7 +261,7 @@ describe('at a terminal', () => {
     expect(run, run.stderr).toMatchObject({ code: 0, warnings: [] });
   });
 
-  it.for([`bash -c 'until read -t 1 answer; do :; done'`, `bash -c 'read -n 1'`])(
+  it.for([`bash -c 'until read -t 1 answer; do :; done'`, `node -e 'setInterval(() => {}, 100).unref(); process.stdin.resume()'`])(
     'the user learns why `%s` does not end',
     async (command) => {
       const { shell } = await capturedHome({}, grid);

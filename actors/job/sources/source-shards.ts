@@ -45,6 +45,16 @@ function filesBehindLinks(files: readonly Matchable[], pattern: string): Matchab
   const byPath = new Map(files.map((file) => [file.path, file]));
   const folders = byFolder(files).set('', [...files]);
   const renamed = (file: Matchable, path: string): Matchable => ({ ...file, path, entry: { ...file.entry, path }, folderModes: [] });
+  const wanted = new Map<string, Matchable[]>();
+  /** Many links may lead to one large folder, of which the patterns take little. */
+  function wantedIn(folder: string, patterns: readonly string[]): Matchable[] {
+    const matches = globMatcher(patterns);
+    const isWanted = ({ path, entry }: Matchable): boolean =>
+      entry.type === 'link' || parentsOf(`${posix.relative(`/${folder}`, `/${path}`)}/`).some(matches);
+    const key = [folder, ...patterns].join('\0');
+    if (!wanted.has(key)) wanted.set(key, folders.get(folder)?.filter(isWanted) ?? []);
+    return wanted.get(key) ?? [];
+  }
   let count = 0;
   function behind(link: Matchable, name: string, patterns: readonly string[]): Matchable[] {
     const real = followLinks(`/${link.path}`, (step) => targets.get(step))?.slice(1) ?? '..';
@@ -52,12 +62,19 @@ function filesBehindLinks(files: readonly Matchable[], pattern: string): Matchab
     const isMatch = globMatcher(patterns)(name);
     if (file?.entry.type === 'file')
       return isMatch && !pattern.endsWith('/') ? [{ ...renamed(file, name), folderModes: link.folderModes ?? [] }] : [];
-    const rest = patternsBehind(patterns, name).map((each) => `${escapeGlob(name)}/${each}`);
-    if (rest.length === 0 && !(isMatch && pattern.endsWith('/'))) return [];
-    return (folders.get(real) ?? []).flatMap((below) => {
+    const rest = patternsBehind(patterns, name);
+    const entries = isMatch && pattern.endsWith('/') ? folders.get(real) : rest.length === 0 ? [] : wantedIn(real, rest);
+    return (entries ?? []).flatMap((below) => {
       if ((count += 1) > MAX_SHARDS) throw new UnusableSources(`${pattern} leads through links to more than ${MAX_SHARDS} files`);
       const path = posix.join(name, below.path.slice(real.length));
-      const further = below.entry.type === 'link' ? behind(below, path, rest) : [];
+      const further =
+        below.entry.type === 'link'
+          ? behind(
+              below,
+              path,
+              rest.map((each) => `${escapeGlob(name)}/${each}`),
+            )
+          : [];
       return further.length > 0 ? further : renamed(below, path);
     });
   }

@@ -211,6 +211,8 @@ sub start {
 my %entered;
 my %entered_sessions; # Of all entered commands so far.
 
+sub add_to_log { report('e', $_[0]) }
+
 # Also returns when the input of an entered command has room.
 sub readable {
   my ($timeout, @handles) = @_;

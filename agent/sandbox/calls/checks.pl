@@ -149,6 +149,7 @@ sub checks_so_far {
 
 sub take_checks {
   return unless $is_checked;
+  1 while $input_master && log_terminal();
   return map { ('w', $_) } take_uses(), packages(),
     map({ "unfound\0$_" } unfound_before(now())),
     map({ "connection\0$_" } unserved_addresses()),

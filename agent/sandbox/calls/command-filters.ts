@@ -141,12 +141,13 @@ function isWatchedWorker({ isWatched, hasChannel }: TreeOptions): boolean {
   return isWatched === true && hasChannel === true;
 }
 
-function ofMainCommand({ isWatched, exactCores, cores = 1 }: TreeOptions): Handled[] {
+function ofMainCommand({ isWatched, isChecked, exactCores, cores = 1 }: TreeOptions): Handled[] {
   const affinity = [
     handled('affinity', { sched_getaffinity: [204, 123] }, Math.ceil(cores)),
     handled('ignore', { sched_setaffinity: [203, 122] }),
   ];
-  return [...(isWatched === true ? [...PATHS, signalHandlers(), ...INTERRUPTS] : []), ...(exactCores === true ? affinity : [])];
+  const alarms = isChecked === true ? [handled('alarm', { alarm: [37, null], setitimer: [38, 103] })] : [];
+  return [...(isWatched === true ? [...PATHS, signalHandlers(), ...INTERRUPTS, ...alarms] : []), ...(exactCores === true ? affinity : [])];
 }
 
 /** The supervisor refuses in the kernel's place, and records it. The C library tries `clone3` for every thread, and then uses `clone`. */

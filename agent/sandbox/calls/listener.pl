@@ -97,7 +97,7 @@ sub serve_until {
   my ($timeout, $readers, $writers) = @_;
   my $until_look = $input_terminal && watch_terminal();
   $timeout = $until_look if $until_look && ($timeout // $until_look) >= $until_look;
-  my @read = (@listeners, map { fileno $_ } @$readers, $from_commands // (), $name_server // ());
+  my @read = (@listeners, map { fileno $_ } @$readers, $from_commands // (), $name_server // (), $input_master // ());
   my $polled = pack '(i s x2)*', map({ ($_, $POLLIN) } @read), map { (fileno $_, $POLLOUT) } @{ $writers // [] }, $input_writer // ();
   my $time = defined $timeout ? pack('q2', int $timeout, 1e9 * ($timeout - int $timeout)) : 0;
   my $count = length($polled) / 8;
@@ -124,6 +124,7 @@ sub serve_until {
   my @ready = grep { shift @events } @$readers;
   accept_listener() if $from_commands && shift @events;
   answer_query() if $name_server && shift @events;
+  log_terminal() if $input_master && shift @events;
   return @ready;
 }
 

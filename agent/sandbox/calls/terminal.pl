@@ -1,8 +1,8 @@
 # Pseudo-terminals: that of an entered command, and that of a command whose user has one.
 
-my ($O_RDWR, $O_NOCTTY, $IUTF8, $TCIFLUSH) = (2, 0x100, 0x4000, 0);
-my ($TCGETS, $TCSETS, $TCFLSH, $TIOCSCTTY, $TIOCSWINSZ) = (0x5401, 0x5402, 0x540b, 0x540e, 0x5414);
-my ($TIOCGPTN, $TIOCSPTLCK, $NOTIF_ADDFD, $SIGALRM_BIT) = (0x80045430, 0x40045431, 0x40182103, 1 << 13);
+my ($O_RDWR, $O_NOCTTY, $IUTF8) = (2, 0x100, 0x4000);
+my ($TCGETS, $TCSETS, $TIOCSCTTY, $TIOCSWINSZ) = (0x5401, 0x5402, 0x540e, 0x5414);
+my ($TIOCGPTN, $TIOCSPTLCK, $NOTIF_ADDFD) = (0x80045430, 0x40045431, 0x40182103);
 my ($LOOK_SECONDS, $PATIENT_LOOKS, $MAX_READS) = (0.5, 20, 30);
 my %WAITING_CALLS = $ARCH eq 'x64'
   ? (0 => 'read', 19 => 'read', 7 => 'poll', 271 => 'ppoll', 23 => 'select', 270 => 'select', 232 => 'epoll', 281 => 'epoll', 202 => 'futex', 61 => 'wait', 247 => 'wait')
@@ -13,6 +13,9 @@ my $INNER_DESCRIPTOR = qr/^(?:pipe:|anon_inode:\[(?:eventfd|signalfd)\])/;
 my ($look_at, $idle_looks, $has_waited);
 # The tasks' counts of context switches at the last look, if only input could wake them then.
 my $stuck_at;
+# The tasks that have set an alarm, which /proc does not show.
+my %has_alarm;
+$HANDLERS{alarm} = sub { $has_alarm{ $_[0] } = 1 if $input_terminal; return };
 # How many ends of file the command has got.
 my $reads;
 
@@ -34,7 +37,15 @@ sub open_terminal {
 
 sub start_terminal {
   ($input_master, $input_terminal) = open_terminal(24, 80);
-  ($look_at, $idle_looks, $has_waited, $stuck_at, $reads) = now() + $LOOK_SECONDS;
+  ($look_at, $idle_looks, $has_waited, $stuck_at, $reads, %has_alarm) = now() + $LOOK_SECONDS;
+  ioctl $input_master, $FIONBIO, my $on = pack 'i', 1 or die "cannot prepare the terminal: $!\n";
+}
+
+# The user's screen would show what the command writes to the terminal. Returns whether there was something.
+sub log_terminal {
+  sysread $input_master, my $bytes, 65536 or return;
+  add_to_log($bytes =~ s/\r\n/\n/gr);
+  return 1;
 }
 
 # Answers an open of /dev/tty. A controlling terminal would instead end the background processes together with the first one.
@@ -67,8 +78,10 @@ sub listens_to_terminal {
   my $terminal = readlink '/proc/self/fd/' . fileno $input_terminal;
   my ($listens, $may_wake, $switches);
   for my $pid (command_processes()) {
-    for my $task (map { "/proc/$pid/task/$_" } names("/proc/$pid/task")) {
-      my ($state, $handled, $count) = contents("$task/status") =~ /^State:\s*(\w).*^SigCgt:\s*\w+(\w{4})\n.*^voluntary\S+\s*(\d+)/ms;
+    $may_wake ||= contents("/proc/$pid/timers") ne '';
+    for my $thread (names("/proc/$pid/task")) {
+      my $task = "/proc/$pid/task/$thread";
+      my ($state, $count) = contents("$task/status") =~ /^State:\s*(\w).*^voluntary\S+\s*(\d+)/ms;
       next if $state eq 'Z';
       my ($number, @given) = split ' ', contents("$task/syscall");
       my $name = $WAITING_CALLS{$number};
@@ -77,7 +90,7 @@ sub listens_to_terminal {
       my ($is_timed, @descriptors) = awaited_descriptors(0 + $pid, $name, map { hex } @given);
       my @awaited = map { readlink "/proc/$pid/fd/$_" } @descriptors;
       $listens ||= grep { $_ eq $terminal } @awaited;
-      $may_wake ||= $is_timed || hex($handled) & $SIGALRM_BIT || grep { $_ ne $terminal && !/$INNER_DESCRIPTOR/ } @awaited;
+      $may_wake ||= $is_timed || $has_alarm{$thread} || grep { $_ ne $terminal && !/$INNER_DESCRIPTOR/ } @awaited;
       $switches .= " $count";
     }
   }
@@ -96,8 +109,6 @@ sub end_input {
 sub watch_terminal {
   my $rest = $look_at - now();
   return $rest if $rest > 0;
-  # Nobody reads what the command writes to the terminal.
-  ioctl $input_master, $TCFLSH, $TCIFLUSH;
   unless ($has_waited) {
     my ($listens, $switches) = listens_to_terminal();
     $idle_looks += $listens ? 1 : $idle_looks && -1;

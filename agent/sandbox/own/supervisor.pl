@@ -59,13 +59,15 @@ open my $child_events, '<&=', call('signalfd', -1, $ONLY_SIGCHLD, 8, $O_CLOEXEC)
 my ($stdout, $stderr) = map { pipe my $from, my $to or die "pipe: $!\n"; call('dup3', fileno $from, $_, $O_CLOEXEC); $to } @OUTPUTS;
 report('r', '');
 
+sub add_to_log { syswrite $stderr, $_[0] }
+
 # Called by record.pl. Xvfb tries the same file for minutes without a message, and the record comes only at the end.
 sub on_denied {
   state ($last, $tries, $has_said);
   $tries = $_[0] eq $last ? $tries + 1 : 1;
   $last = $_[0];
   return if $tries < 3 || $last !~ m{^/tmp/(?!hsperfdata_)} || $has_said++;
-  syswrite $stderr, "corpgrid: the program keeps trying to write to /tmp, which the sandbox grade \"own\" closes\n";
+  add_to_log("corpgrid: the program keeps trying to write to /tmp, which the sandbox grade \"own\" closes\n");
 }
 
 my (undef, $work, $tmp, $tmp_link, $stdin_path, $stdout_path, $last_kept, $filter, $umask, @fields) = receive();

@@ -1,6 +1,6 @@
 import type { FileShards } from '#contract/jobs/job-file.ts';
 import { GridError, ifPossible } from '#runtime/errors.ts';
-import { path, realpathSync, statIfExists, system } from '#runtime/files/file-platform.ts';
+import { path, readlinkSync, realpathSync, statIfExists, system } from '#runtime/files/file-platform.ts';
 import { escapeGlob, literalOf } from '#runtime/files/glob.ts';
 
 import { listed } from './amounts.ts';
@@ -9,6 +9,8 @@ import type { Packing } from './packing.ts';
 import { byPath, fileAt, folderAt, type FoundFile, isFolder, REASONS, walkFiles } from './walk-files.ts';
 
 /** Finds the input files of `shards.each` and `shards.files`. */
+
+const MAX_LINKS = 40;
 
 /** The path of `location` below `folder` with `/` between its parts; empty for the folder itself, and null if it is outside. */
 export function pathBelow(folder: string, location: string): string | null {
@@ -27,17 +29,34 @@ export function placeOf({ folder }: Packing, location: string): string {
   return pathBelow(folder, location) ?? pathBelow(folder, withRealParent(location)) ?? path.basename(location);
 }
 
+/** The paths that result from replacing the links in one, from the first on. */
+function aliasesOf(location: string, real: string): string[] {
+  const aliases: string[] = [];
+  for (let alias: string | undefined = location; alias !== undefined && aliases.length < MAX_LINKS;) {
+    const names: string[] = alias.split(path.sep);
+    const targets = names.map((_, n) => ifPossible(() => readlinkSync(names.slice(0, n + 1).join(path.sep))));
+    const at = targets.findIndex((target) => target !== undefined);
+    alias = at < 0 ? undefined : path.resolve(names.slice(0, at).join(path.sep) + path.sep, targets[at] ?? '', ...names.slice(at + 1));
+    aliases.push(alias ?? real);
+  }
+  return aliases;
+}
+
 /** A link must not send what `exclude` hides, and a job cannot do without its inputs. @throws GridError BAD_SPEC */
 export function refuseExcludedTargets(packing: Packing, files: Iterable<Pick<FoundFile, 'path' | 'location'>>): void {
   if (!packing.options.exclude?.length) return;
   const root = realpathSync(packing.folder);
   for (const { path: name, location } of files) {
     const real = ifPossible(() => realpathSync(location)) ?? location;
+    const placed = path.join(root, name);
+    if (real === placed) continue;
     const end = isFolder(real) ? '/' : '';
-    const inside = pathBelow(root, real);
-    if (!packing.excludes(inside ? inside + end : name + end, real)) continue;
-    const fix = `exclude ${name} too, or narrow the exclusion so that its target is sent`;
-    throw new GridError('BAD_SPEC', `${name} leads through a link to ${inside ?? real}, which is excluded`, { path: 'exclude', fix });
+    for (const alias of aliasesOf(ifPossible(() => realpathSync(placed)) === real ? placed : location, real)) {
+      const inside = pathBelow(root, alias);
+      if (!packing.excludes((inside || name) + end, alias)) continue;
+      const fix = `remove or narrow that exclusion to send it, or exclude ${name} too`;
+      throw new GridError('BAD_SPEC', `${name} leads through a link to ${inside ?? alias}, which is excluded`, { path: 'exclude', fix });
+    }
   }
 }
 
@@ -71,6 +90,7 @@ export async function findEach(packing: Packing, patterns: readonly string[]): P
   }
   if (found.size === 0 && patterns.length > 0)
     throw new GridError('BAD_SPEC', `all matches of ${listed(patterns)} are excluded`, { path: 'exclude', fix: 'exclude fewer files' });
+  refuseExcludedTargets(packing, found.values());
   // A file that one pattern left out may have matched another.
   const leftOut = packing.leftOut.splice(0).filter((entry) => !found.has(entry.path.replace(/\/$/, '')));
   for (const entry of leftOut) packing.leftOut.push(entry);
@@ -95,7 +115,7 @@ async function findMatches(packing: Packing, pattern: string): Promise<FoundFile
       return await walkFiles(packing, {
         root: realpathSync(location),
         prefix: prefixOf(place),
-        include: [wildcards],
+        include: [fixed.length > 0 ? `./${wildcards}` : wildcards],
         exclude: [],
         followsLinks: true,
         takesFolders,
@@ -134,6 +154,7 @@ export async function findFiles(packing: Packing, root: string, { include, exclu
     throw packing.unreadable(`the folder ${root}`, 'shards.files.root', error);
   }
   files = files.filter((file) => !packing.excludes(file.path, file.location));
+  refuseExcludedTargets(packing, files);
   if (files.length === 0) throw noMatch(packing, `no file below ${root} matches ${include.join(', ')}`, 'shards.files.include', 0);
   // The patterns of `each` have no exclusions.
   if (isPlaced && exclude.length === 0)

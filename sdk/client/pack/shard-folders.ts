@@ -17,7 +17,7 @@ export interface ShardItem extends FoundFile {
 export async function listShardFolders(packing: Packing, matches: readonly FoundFile[]): Promise<ShardItem[]> {
   const items: ShardItem[] = [];
   for (const match of matches) items.push(match.isFolder === true ? await listShardFolder(packing, match) : match);
-  for (const item of items) refuseExcludedTargets(packing, [item, ...(item.tree?.files ?? [])]);
+  for (const item of items) refuseExcludedTargets(packing, item.tree?.files ?? []);
   return items;
 }
 

@@ -144,7 +144,7 @@ export async function walkFiles(packing: Packing, search: Search): Promise<Found
         else if (search.followsLinks && entry.isSymbolicLink() && isFolder(location)) await visitLinkedFolder(file, location, entry);
         else visitFile(file, location, entry);
       } catch (error) {
-        leaveOut(entry.isDirectory() ? `${file}/` : file, unreadableReason(error));
+        leaveOut(isFolder(location) || entry.isDirectory() ? `${file}/` : file, unreadableReason(error));
       }
       if (files.length % 1000 === 0) packing.step = `finding input files: ${counted(files.length, 'file')}`;
       await packing.pause();

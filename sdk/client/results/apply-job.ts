@@ -61,7 +61,6 @@ export async function applyJob(client: GridClient, job: JobSummary, folder: stri
   const origin = recallOrigin(job.id);
   const outer = origin === undefined || job.isCaptured ? new Set<string>() : outerInputsOf(origin);
   if (job.isCaptured) outer.add(OUTER_OUTPUTS);
-  const submittedAt = origin?.packedAt ?? job.submittedAt;
   const earlier = appliedOf(job.id);
   const done = new Set(earlier?.folder === folder ? earlier.paths : []);
   try {
@@ -75,6 +74,8 @@ export async function applyJob(client: GridClient, job: JobSummary, folder: stri
         const inputsOfShard = inputs.get(source) ?? (await inputsOf(client, source, signal));
         inputs.set(source, inputsOfShard);
         const inputAt = await inputsOfShard.of(shard);
+        const isUnedited = (path: string): boolean =>
+          timeOf(folder, path) <= (recallOrigin(inheritedFrom ?? job.id)?.packedAt ?? job.submittedAt);
         const versionAt = (path: string): string =>
           isOuterLink(inputAt(`${CAPTURED_ROOT}${origin?.root ?? folder}/${path}`), join(folder, path))
             ? local.versionAt(path)
@@ -95,7 +96,7 @@ export async function applyJob(client: GridClient, job: JobSummary, folder: stri
           const isOwn = input.file !== undefined && `${path}/`.startsWith(input.file.replace(/\/?$/, '/'));
           const isLink = isOwn && local.versionAt(path).startsWith('link ') && !versionAt(path).startsWith('link ');
           if (isLink && after?.type === 'file') links.set(path, after);
-          const replacesLink = isLink && (after === undefined || after.type === 'link') && timeOf(folder, path) <= submittedAt;
+          const replacesLink = isLink && (after === undefined || after.type === 'link') && isUnedited(path);
           all.push({
             path,
             before: [replacesLink ? local.versionAt(path) : versionAt(path)],

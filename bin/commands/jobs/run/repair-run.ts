@@ -109,7 +109,7 @@ export class Repairer {
     if (isErrorShown || !(await running.poll(signal))) return false;
     if (running.listening !== listening)
       note(
-        `shard ${running.listening} is idle and listens to its terminal, at which nobody can type. If it needs an answer, cancel the job, and pipe that with --stdin`,
+        `shard ${running.listening} is idle and listens to its terminal, at which nobody can type. If it needs an answer, cancel the job, and give that with --stdin or as an option`,
       );
     if (typeof plan === 'object') return this.#mayStop();
     return running.found.some(isMarked) ? this.#rounds.early < MAX_ROUNDS : this.#errors().length > 0;

@@ -144,12 +144,18 @@ for (const kind of KINDS)
       ['cat | wc; read line; test -z "$line"', ['']],
       ['exec 3< /dev/tty; test -t 3', []],
       [`perl -e '$SIG{ALRM} = sub { exit }; alarm 2; <STDIN>'`, []],
-      ['bash -c "read line < /dev/tty; true"', ['']],
+      ['bash -c "read -n 1"', ['']],
+      ['bash -c "trap true EXIT; read line < /dev/tty; true"', ['']],
       [`python3 -c 'import select, sys; select.select([0], [], []); sys.stdin.read()'`, ['']],
       [`python3 -c '${READS_BESIDE_THREAD}'`, ['']],
     ])('gets a terminal, and says whether `%s` has waited for it', async (script, expected) => {
       const { of, result } = await checked({ run: script }, { inputType: 'terminal' });
       expect([of('terminal'), result.ok]).toEqual([expected, true]);
+    });
+
+    it('logs all that it writes to /dev/tty', async () => {
+      const { result, stderr } = await checked({ run: 'seq 20000 > /dev/tty' }, { hasTerminal: true });
+      expect([result.ok, stderr.endsWith('\n19999\n20000\n')]).toEqual([true, true]);
     });
 
     it.each([

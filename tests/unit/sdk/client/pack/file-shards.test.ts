@@ -90,13 +90,13 @@ describe('one shard for each file', () => {
     ]);
   });
 
-  it.each(['d/**/*.txt', '**/*.txt', 'd/**/s/*.txt', 'd/*/**/*.txt', '*/*/*/*.txt', 'd/{l,r/l}/*.txt', '*/l/**'])(
+  it.each(['d/**/*.txt', '**/*.txt', 'd/**/s/*.txt', 'd/*/**/*.txt', '*/*/*/*.txt', 'd/{l,r/l}/*.txt', '*/l/**', './**/*.txt'])(
     'enters the links that bash enters for %s',
     async (pattern) => {
       const folder = await folderWith({ 'o/a.txt': 'a', 'o/s/b.txt': 'b', 'o/s/t/c.txt': 'c', 'd/r/x.txt': 'x' });
       for (const [name, target] of Object.entries({ 'd/l': '../o', 'd/r/l': '../../o', 'd/self': '.' }))
         symlinkSync(target, path.join(folder, name));
-      const script = `for name in ${pattern}; do test -d $name || echo $name; done`;
+      const script = `for name in ${pattern}; do test -d $name || echo \${name#./}; done`;
       const expected = execFileSync('bash', ['-O', 'globstar', '-c', script], { cwd: folder, encoding: 'utf8' }).trim().split('\n');
       expect((await rowsOf(await packIn(folder, each(pattern)))).map((row) => row.path)).toEqual(expected.sort());
     },
@@ -112,15 +112,26 @@ describe('one shard for each file', () => {
     expect(await inputsOf(await packIn(folder, { ...each('in/*'), exclude: ['in/b'] }))).toEqual([['in/a', 'a']]);
   });
 
-  it.each([each('in/*'), each('in/'), each('all/*'), { run: 'true', inputs: ['in/b'] }, { run: 'true', inputs: ['all'] }])(
-    'sends no excluded file through a link with %j',
-    async (job) => {
-      const folder = await folderWith({ 'in/a': 'a', 'raw/patients': 'private' });
-      symlinkSync('../raw/patients', path.join(folder, 'in/b'));
-      symlinkSync('raw', path.join(folder, 'all'));
-      await expect(packIn(folder, { ...job, exclude: ['raw'] })).rejects.toThrow(/leads through a link to raw.*, which is excluded/);
-    },
-  );
+  it.each(['data/private', 'private', 'data'])('sends nothing of the excluded %s behind a linked folder', async (pattern) => {
+    const folder = await folderWith({ 'sel/a': 'a' });
+    symlinkSync(await folderWith({ 'private/x': 'private' }), path.join(folder, 'data'));
+    symlinkSync('../data/private/x', path.join(folder, 'sel/x'));
+    await expect(packIn(folder, { ...each('sel/*'), exclude: [pattern] })).rejects.toThrow('sel/x leads through a link to data/private/x');
+  });
+
+  it.each([
+    { run: 'true', shards: { files: { root: 'all', include: ['*'] } } },
+    each('in/*'),
+    each('in/'),
+    each('all/*'),
+    { run: 'true', inputs: ['in/b'] },
+    { run: 'true', inputs: ['all'] },
+  ])('sends no excluded file through a link with %j', async (job) => {
+    const folder = await folderWith({ 'in/a': 'a', 'raw/patients': 'private' });
+    symlinkSync('../raw/patients', path.join(folder, 'in/b'));
+    symlinkSync('raw', path.join(folder, 'all'));
+    await expect(packIn(folder, { ...job, exclude: ['raw'] })).rejects.toThrow(/leads through a link to raw.*, which is excluded/);
+  });
 
   it.each([
     ['in/*.mov', 'no file matches in/*.mov (in/A.MOV matches the pattern only in another letter case)'],
