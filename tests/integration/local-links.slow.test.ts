@@ -208,6 +208,18 @@ it('--apply gives a link another target, unless its user has done so since', asy
   expect([applied.code, (await shell('readlink a/all a/in')).stdout]).toEqual([1, 'own\nmine\n']);
 });
 
+it.for([
+  ['--exclude data/raw/b.csv', 'data/*/*.csv'],
+  ["--exclude 'b.*'", 'data/*/*.csv'],
+  ["--capture --exclude 'b.*'", 'data/*/*.csv'],
+  ["--each 'data/*/a.csv' --exclude 'b.*'", '{file} data/*/b.csv'],
+  ['--exclude $(realpath data/raw/b.csv)', '$(realpath data)/*/*.csv'],
+])('a repair sends nothing that `%s` hides behind links', async ([flags, files]) => {
+  const { shell } = await project('mkdir $FAR/top; ln -s ../raw $FAR/top/raw; ln -s $FAR/top data');
+  const command = `corpgrid run ${flags} -- sh -c 'cat ${files}; true'`;
+  for (const run of [await shell(command), await shell(command)]) expect(run, run.stderr).toMatchObject({ code: 0, stdout: '1\n' });
+});
+
 it('a large file and a large project keep the links', async () => {
   const large = 'truncate -s 20M $FAR/raw/a.csv table.bin; ln -s $FAR/raw data';
   const { shell, compared } = await project(large);
@@ -248,6 +260,12 @@ describe('at a terminal', () => {
       expect(await shell(typed(`corpgrid run -- ${command}`))).toMatchObject({ code: 1, miss: expect.stringContaining('your terminal') });
     },
   );
+
+  it('tput has a type, and a program with a terminal of its own keeps that', async () => {
+    const { shell } = await capturedHome({ 'project/own.sh': 'set -e; tput cols; script -qec "echo inner > /dev/tty" /dev/null' }, grid);
+    const run = await shell(`TERM=alacritty ${typed('corpgrid run -- sh own.sh')}`);
+    expect(run, run.stderr).toMatchObject({ code: 0, stdout: '80\ninner\r\n', warnings: [] });
+  });
 
   it('a question on /dev/tty beside piped input fails', async () => {
     const { shell } = await capturedHome({ 'project/ask.sh': 'while read row; do read answer < /dev/tty; echo $row $answer; done' }, grid);

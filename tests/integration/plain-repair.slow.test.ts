@@ -51,6 +51,16 @@ it('repairs a long job once, although only one shard has run and each reads anot
   expect(run, run.stderr).toMatchObject({ code: 0, stdout: '0\n1\n2\n3\n', trials: 2, jobs: { length: 2 } });
 });
 
+it.for(['mv {file} done/', 'cp -r {file} done/; rm -r {file}'])(
+  '`%s` with --apply does not lack the shard’s own folder',
+  async (script) => {
+    const { shell } = await home({ 'project/w/a/x': '1', 'project/w/b/x': '2', 'project/done/.keep': '' });
+    const run = await shell(`corpgrid run --apply --each 'w/*/' -- sh -c '${script}'`);
+    expect(run, run.stderr).toMatchObject({ code: 0, trials: 0, warnings: [] });
+    expect(await shell('ls w; cat done/*/x')).toMatchObject({ stdout: '12' });
+  },
+);
+
 it('needs two trials for an ignored folder of each sample', async () => {
   const files = Object.fromEntries(Array.from({ length: 12 }, (_, n) => [`project/data/s${n}/${n}.fq`, `${n}\n`]));
   const { shell } = await home({ ...files, 'project/.gitignore': 'data' });

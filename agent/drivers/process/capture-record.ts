@@ -15,7 +15,7 @@ import { DEFAULT_OUT } from '#contract/jobs/results-layout.ts';
 import { sha256Of } from '#runtime/files/file-platform.ts';
 import { parentsOf } from '#runtime/files/relative-path.ts';
 
-import type { PreparedAttempt } from '../driver.ts';
+import type { Layer, PreparedAttempt } from '../driver.ts';
 import type { CapturedRoot } from './captured-layers.ts';
 import { maskText } from './mask-secrets.ts';
 import type { BorrowedSandbox } from './sandbox-pool.ts';
@@ -139,7 +139,11 @@ class GivenFiles {
   /** Whether the user's disk keeps this path although a result does not have its deletion. */
   isUnsent(location: string): boolean {
     const name = restIn(this.#workdir, location)?.slice(1);
-    this.#standIns ??= new Set(this.#borrowed.captured?.standIns[0]?.entries.map((entry) => entry.path));
+    const { captured, own } = this.#borrowed;
+    const pathsIn = (layers: readonly Layer[] = []): string[] => layers.flatMap(({ entries }) => entries.map((entry) => entry.path));
+    const sent = (): string[] => pathsIn(captured?.work.slice(captured.standIns.length)).flatMap((each) => parentsOf(`${each}/`));
+    // The folder of a shard is a stand-in for the others.
+    this.#standIns ??= new Set(pathsIn(captured?.standIns)).difference(new Set([...own.entries.keys(), ...sent()]));
     return name === undefined || this.#standIns.has(name);
   }
 

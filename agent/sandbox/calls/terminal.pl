@@ -56,6 +56,9 @@ sub lend_terminal {
   return $added < 0 ? () : $added;
 }
 
+# A process that has started a session has a terminal of its own, or none.
+sub session_of { (contents("/proc/$_[0]/stat") =~ /.*\) \S \d+ \d+ (\d+)/s)[0] }
+
 sub command_processes { $$ == 1 ? other_processes() : descendants() }
 
 # Returns whether the call of a sleeping task may end by itself, and the descriptors for which it waits.

@@ -40,7 +40,7 @@ export function baseOf(first: FirstUpload, secrets: SecretFiles, isWhole: boolea
   const webhooks = packing.leftOut.flatMap((entry) => (entry.reason === REASONS.webhook ? path.join(workdir, entry.path) : []));
   function maySend(location: string): boolean {
     if (pathBelow(location, workdir) !== null) return true;
-    if (disk.isWrittenByCli(location) || disk.isExcluded(location) || webhooks.includes(location)) return false;
+    if (disk.isWrittenByCli(location) || disk.excluded.has(location) || webhooks.includes(location)) return false;
     // No shard misses the compiled modules of a package, but they save it time.
     const source = location.replace(/\/__pycache__(\/.*)?$/s, '');
     return counts(sent.has(source) ? location : source, origin, home);

@@ -69,7 +69,7 @@ export class JobCapture {
   get origin(): Captured['origin'] {
     const { view, disk } = this.#base;
     const ofWhole = view.scope === undefined && { scope: this.#first.view.scope, hasSystem: true, software: 'machine' as const };
-    return { captureList: this.#listName, outFolders: [...disk.written], ...ofWhole };
+    return { captureList: this.#listName, outFolders: [...disk.written], outerLinks: disk.excluded.links, ...ofWhole };
   }
 
   /** Packs what earlier runs have needed. Only a job with `capture` may run a trial first. */

@@ -22,7 +22,10 @@ const NESTED = new Set(['.git', '__pycache__', 'node_modules', 'site-packages', 
 const namesIn = (folder: string): string[] => ifPossible(() => readdirSync(folder)) ?? [];
 
 /** @throws GridError BAD_SPEC */
-export async function selectFiles({ packing, inputs, capture, secrets, maySend }: CaptureBase, list: CaptureList): Promise<SystemTree> {
+export async function selectFiles(
+  { packing, inputs, capture, secrets, disk, maySend }: CaptureBase,
+  list: CaptureList,
+): Promise<SystemTree> {
   const tree = new SystemTree('all');
   const walked = new Set<string>();
   async function walk(location: string, skipped?: ReadonlySet<string>): Promise<void> {
@@ -49,6 +52,7 @@ export async function selectFiles({ packing, inputs, capture, secrets, maySend }
   const realHome = capture.scope === undefined ? tree.follow(capture.home) : ifPossible(() => realpathSync(capture.home));
   if (realHome !== undefined && list.listed.includes(realHome)) checkHome(tree, realHome, list.listed);
 
+  for (const link of tree.links.keys()) disk.excluded.addLinksTo(link);
   for (const entries of [tree.files, tree.links, tree.folders])
     for (const location of entries.keys()) if (belongsToMachine(location) || !maySend(location)) entries.delete(location);
   for (const file of tree.files.values()) {

@@ -54,6 +54,8 @@ export class ShardChecker {
     this.#originals = new Map(origin.moved);
     this.#home = home;
     this.disk = new UserDisk(origin.root, home, origin.outFolders, mounts, origin.exclude);
+    for (const name of [...(origin.outerLinks ?? []), ...this.#originals.keys()])
+      this.disk.excluded.addLinksTo(path.resolve(origin.root, name));
     this.#sources = new UsedSources(origin, this.disk);
   }
 
@@ -156,7 +158,7 @@ export class ShardChecker {
     if (kind === 'connection') return scope !== 'project' && mayAnswer(subject, this.disk) ? differenceAt(kind, subject) : undefined;
     if (kind === 'unfound') return scope === 'user' ? this.#softwareAt(subject) : undefined;
     const named = PATH_KINDS.includes(kind) ? this.#locate(subject) : undefined;
-    if (named === undefined || belongsToMachine(named) || this.disk.isExcluded(named)) return undefined;
+    if (named === undefined || belongsToMachine(named) || this.disk.excluded.has(named)) return undefined;
     return kind === 'unsent' || counts(named, this.#origin, this.#home) ? this.#compareEntry(kind, named, detail) : undefined;
   }
 

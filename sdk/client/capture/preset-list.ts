@@ -28,7 +28,7 @@ function searchedFolders({ packing, job, view, workdir, disk }: FirstUpload, nam
 /** The earlier downloads in the project, which a search such as that of pytest passes. Nothing if they are large. */
 function smallDownloads({ packing, workdir, disk }: FirstUpload): string[] {
   const isShown = (location: string): boolean => Boolean(pathBelow(workdir, location)) && !disk.isWrittenByCli(location);
-  const found = [...packing.written.keys()].filter((location) => isShown(location) && !disk.isExcluded(location));
+  const found = [...packing.written.keys()].filter((location) => isShown(location) && !disk.excluded.has(location));
   let bytes = 0;
   for (const location of found) {
     const stats = ifPossible(() => lstatSync(location));

@@ -47,7 +47,7 @@ export class TrialObserver {
   readonly onHidden = (location: string): void => void this.#hidden.add(location);
 
   readonly allows = (location: string): boolean => {
-    if (this.#disk.isExcluded(location)) return false;
+    if (this.#disk.excluded.has(location)) return false;
     const isSecret = !belongsToMachine(location) && this.#secrets.hasAt(location);
     if (isSecret) this.#found.withheld.add(location);
     else this.#use(location);
@@ -70,6 +70,7 @@ export class TrialObserver {
     const entry = belongsToMachine(location) ? undefined : this.#disk.entryAt(location);
     if (typeof entry !== 'object') return false;
     this.#found.used.add(location);
+    if (entry.stats.isSymbolicLink()) this.#disk.excluded.addLinksTo(location);
     if (entry.stats.isFile()) this.#found.files.add(location);
     return true;
   }

@@ -8,9 +8,8 @@ import { type Mounts, mountsOfSystem } from '#runtime/os/mounts.ts';
 import { clientCache } from '#runtime/programs/locations.js';
 
 import { LocalDisk } from '../missed/local-disk.ts';
-import { excludedBy } from '../pack/excluded.ts';
 import { pathBelow, withRealParent } from '../pack/find-inputs.ts';
-import { isFolder } from '../pack/walk-files.ts';
+import { ExcludedPaths } from './excluded-paths.ts';
 
 const SCANS = withRealParent(clientCache('scans'));
 
@@ -21,9 +20,9 @@ export function isOrdinary(entry: Dirent | Stats): boolean {
 
 /** The disk whose answers a shard must get: all local drives, and those of the project and the home folder. */
 export class UserDisk extends LocalDisk {
+  /** What the user has hidden from shards. */
+  readonly excluded: ExcludedPaths;
   readonly #written: ReadonlySet<string>;
-  readonly #workdir: string;
-  readonly #excludes: ((name: string) => boolean) | undefined;
 
   /**
    * @param written the folders and files to which the CLI writes
@@ -42,14 +41,7 @@ export class UserDisk extends LocalDisk {
       new Map(Array.from(mounts, ([point, isLocal]) => [point, isLocal || own.some((each) => pathBelow(point, each) !== null)])),
     );
     this.#written = new Set([...written.filter((location) => pathBelow(workdir, location)), SCANS]);
-    this.#workdir = workdir;
-    this.#excludes = exclude && excludedBy(exclude);
-  }
-
-  /** Whether the user has hidden this path from shards. */
-  isExcluded(location: string): boolean {
-    const name = this.#excludes && pathBelow(this.#workdir, location);
-    return Boolean(name) && this.#excludes?.(isFolder(location) ? `${name}/` : `${name}`) === true;
+    this.excluded = new ExcludedPaths(workdir, exclude);
   }
 
   /** Whether this run writes to this path of the project, or it is in the CLI's cache. Neither is captured. */
@@ -68,7 +60,7 @@ export class UserDisk extends LocalDisk {
       isOrdinary(entry) &&
       !belongsToMachine(location) &&
       !isClientRecord(entry.name) &&
-      !this.isExcluded(location) &&
+      !this.excluded.has(location) &&
       (!this.isWrittenByCli(location) || this.isWrittenByCli(folder));
     return ifPossible(() => readdirSync(folder, { withFileTypes: true }))?.filter((entry) => isCompared(entry));
   }

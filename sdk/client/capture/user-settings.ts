@@ -100,6 +100,12 @@ export function deactivated(local: Variables, job: FileWork, environment: Packed
   return Object.fromEntries(kept);
 }
 
+/** `tput` fails without a type. All terminals get one that every machine knows, so that `cache` survives a new one. */
+function terminalType(local: string | undefined, env: Variables): Variable[] {
+  if ('TERM' in env || !OF_THIS_MACHINE_BY_VALUE.test(`TERM=${local}`)) return [];
+  return [['TERM', local === 'dumb' ? local : 'xterm-256color']];
+}
+
 /** The names of the largest variables, without which the others fit into `MAX_SHARED_BYTES`. */
 function tooLargeOf(variables: readonly Variable[]): string[] {
   const sizes = variables.map((each) => ({ name: each[0], bytes: Buffer.byteLength(JSON.stringify(each).replaceAll('{', '\\u007b')) }));
@@ -131,6 +137,7 @@ export function userSettings(workdir: string, job: FileWork, local: Variables, s
   const { variables: replaced, files } = scope === undefined ? {} : zoneAndLocale({ ...local, ...env });
   const given = Object.entries({ ...local, ...replaced, PATH: pathOf(local, workdir), HOME: scope === undefined ? home : undefined })
     .flatMap(([name, value]): Variable[] => (value === undefined || isOwn(name, value) ? [] : [[name, value]]))
+    .concat(terminalType(local['TERM'], env))
     .sort(([a], [b]) => (a < b ? -1 : 1));
   const secret = given.flatMap(([name, value]) => (isSecretVariable(name, value) ? name : []));
   const changing = given.flatMap(([name]) => (job.cache === true && OF_THIS_RUN.test(name) ? name : []));

@@ -112,7 +112,7 @@ async function findMatches(packing: Packing, pattern: string): Promise<FoundFile
     const wildcards = parts.slice(fixed.length).join('/');
     packing.shardPatterns.push([escapeGlob(place), wildcards].filter(Boolean).join('/') + (takesFolders ? '/' : ''));
     if (firstWildcard >= 0) {
-      return await walkFiles(packing, {
+      const below = await walkFiles(packing, {
         root: realpathSync(location),
         prefix: prefixOf(place),
         include: [fixed.length > 0 ? `./${wildcards}` : wildcards],
@@ -121,6 +121,8 @@ async function findMatches(packing: Packing, pattern: string): Promise<FoundFile
         takesFolders,
         skipsWritten: true,
       });
+      // `**` also stands for no folder at all.
+      return takesFolders && wildcards === '**' && place !== '' ? [folderAt(withRealParent(location), place), ...below] : below;
     }
     const real = withRealParent(location);
     const file = fileAt(real, place);

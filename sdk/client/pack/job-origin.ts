@@ -49,6 +49,8 @@ export const JobOrigin = z.object({
   replaced: z.array(z.string()).optional(),
   /** The job's `exclude`. */
   exclude: z.array(z.string()).optional(),
+  /** The sent links that lead out of the project, behind which `exclude` applies too. */
+  outerLinks: z.array(z.string()).optional(),
   /** The names of the user's variables that a command may need, but that its shards do not get. */
   withheldVariables: z.array(z.string()).optional(),
   /** The name of its list in the client's cache. */

@@ -143,6 +143,7 @@ for (const kind of KINDS)
       [`python3 -c '${READS_IN_BACKGROUND}'`, []],
       ['cat | wc; read line; test -z "$line"', ['']],
       ['exec 3< /dev/tty; test -t 3', []],
+      ['! setsid -w sh -c "exec < /dev/tty"', []],
       [`perl -e '$SIG{ALRM} = sub { exit }; alarm 2; <STDIN>'`, []],
       ['bash -c "read -n 1"', ['']],
       ['bash -c "trap true EXIT; read line < /dev/tty; true"', ['']],

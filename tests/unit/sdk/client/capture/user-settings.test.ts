@@ -72,11 +72,11 @@ describe('the variables of a plain job', () => {
       STY: '1.a',
       WINDOW: '0',
       MAIL: '/var/mail/a',
-      TERM: 'xterm-kitty',
       DISPLAY: ':0',
       HOSTNAME: hostname(),
     };
     expect(Object.keys(inShard(ofLogin)).filter((name) => name in ofLogin)).toEqual([]);
+    expect(['xterm-kitty', 'dumb'].map((TERM) => inShard({ TERM })['TERM'])).toEqual(['xterm-256color', 'dumb']);
   });
 
   it('follow the project and the home folder in a sandbox without mounts', () => {

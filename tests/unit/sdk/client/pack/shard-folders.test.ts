@@ -43,6 +43,11 @@ describe('one shard for each folder', () => {
     expect(order.file).toBeUndefined();
   });
 
+  it('includes the folder at which ** starts', async () => {
+    const job = await packIn(await folderWith({ 'in/a': 'a', 'in/sub/b': 'b' }), { run: 'true', shards: { each: 'in/**/' } });
+    expect(await setsOf(job)).toEqual([['file in/a', 'file in/sub/b'], ['file in/sub/b']]);
+  });
+
   it('follows a matching link and links to files elsewhere, and skips hidden folders and results', async () => {
     const [folder, other] = [await folderWith({ 'a/x': '', '.git/x': '' }), await folderWith({ 'b/y': 'y' })];
     await downloadFiles(path.join(folder, 'results'), { x: '' });

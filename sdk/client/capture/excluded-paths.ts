@@ -1,0 +1,59 @@
+import { lstatSync, realpathSync } from 'node:fs';
+import path from 'node:path';
+
+import { isSystemPath } from '#contract/environments/machine-paths.ts';
+import { ifPossible } from '#runtime/errors.ts';
+import { literalStartOf } from '#runtime/files/glob.ts';
+import { parentsOf } from '#runtime/files/relative-path.ts';
+
+import { excludedBy } from '../pack/excluded.ts';
+import { pathBelow, withRealParent } from '../pack/find-inputs.ts';
+import { isFolder } from '../pack/walk-files.ts';
+
+/** Links outside the project may form a cycle. */
+const MAX_CHAINED_LINKS = 4;
+
+/** Applies a job's `exclude` to real paths. One outside the project also has the names under which the known links lead to it. */
+export class ExcludedPaths {
+  readonly #workdir: string;
+  readonly #isEmpty: boolean;
+  readonly #matches: (name: string) => boolean;
+  readonly #matchesOutside: (name: string) => boolean;
+  /** By the real path at which they end. */
+  readonly #links = new Map<string, Set<string>>();
+
+  constructor(workdir: string, patterns: readonly string[] = []) {
+    this.#workdir = workdir;
+    this.#isEmpty = patterns.length === 0;
+    this.#matches = excludedBy(patterns);
+    this.#matchesOutside = excludedBy(patterns.filter((pattern) => pattern.startsWith('../')));
+    for (const pattern of patterns) this.addLinksTo(path.join(workdir, literalStartOf(pattern)));
+  }
+
+  get links(): string[] {
+    return [...this.#links.values()].flatMap((links) => [...links]);
+  }
+
+  /** Learns the links among the parts of a path that lead out of the project. */
+  addLinksTo(location: string): void {
+    for (let step = location; !this.#isEmpty && step !== path.dirname(step); step = path.dirname(step)) {
+      const end = ifPossible(() => lstatSync(step).isSymbolicLink() && realpathSync(step));
+      if (!end || pathBelow(this.#workdir, end) !== null || isSystemPath(end)) continue;
+      this.#links.set(end, (this.#links.get(end) ?? new Set<string>()).add(withRealParent(step)));
+    }
+  }
+
+  has(location: string): boolean {
+    return !this.#isEmpty && this.#hasAlias(location, isFolder(location) ? '/' : '', MAX_CHAINED_LINKS);
+  }
+
+  #hasAlias(location: string, suffix: string, links: number): boolean {
+    const name = pathBelow(this.#workdir, location);
+    if (name !== null) return name !== '' && this.#matches(name + suffix);
+    if (this.#matchesOutside(path.relative(this.#workdir, location).replaceAll(path.sep, '/') + suffix)) return true;
+    const ends = links === 0 ? [] : parentsOf(`${location.replaceAll(path.sep, '/')}/`).map((each) => path.normalize(each));
+    return ends.some((end) =>
+      [...(this.#links.get(end) ?? [])].some((link) => this.#hasAlias(link + location.slice(end.length), suffix, links - 1)),
+    );
+  }
+}
