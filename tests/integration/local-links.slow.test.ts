@@ -220,6 +220,22 @@ it.for([
   for (const run of [await shell(command), await shell(command)]) expect(run, run.stderr).toMatchObject({ code: 0, stdout: '1\n' });
 });
 
+it.for(['gzip -n {file}', 'sed -i s/^/0/ {file}'])('--apply makes the changes of `%s` behind a link of the project', async (script) => {
+  const { shell } = await project('cp -r $FAR/raw .; ln -s raw data; cp -a . ../control');
+  const run = await shell(`corpgrid run --apply --each 'data/*.csv' -- ${script}`);
+  expect(run, run.stderr).toMatchObject({ code: 0, warnings: [] });
+  const local = `cd ../control; for file in data/*.csv; do ${script.replace('{file}', '$file')}; done`;
+  expect(await shell(`(${local}); diff -r raw ../control/raw; test -L data`)).toMatchObject({ code: 0, stdout: '' });
+});
+
+it('--apply changes nothing behind a link that leaves the project', async () => {
+  const { shell } = await project(LAYOUTS['a link to a folder elsewhere']);
+  const [job] = (await shell("corpgrid run --each 'data/*.csv' -- gzip {file}; rm -r results")).jobs;
+  const applied = await shell(`corpgrid results ${job} --apply`);
+  expect([applied.code, applied.stderr]).toEqual([1, expect.stringContaining('behind a symbolic link')]);
+  expect(await shell('ls -d data* data/*.csv*')).toMatchObject({ stdout: expect.stringMatching(/^data\n(data\/.\.csv(\.index)?\n){4}$/) });
+});
+
 it('a large file and a large project keep the links', async () => {
   const large = 'truncate -s 20M $FAR/raw/a.csv table.bin; ln -s $FAR/raw data';
   const { shell, compared } = await project(large);

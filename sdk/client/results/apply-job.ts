@@ -36,6 +36,7 @@ interface ShardChange extends Change {
 
 type Refusal = AppliedChanges['refused'][number];
 
+const BEHIND_LINK = 'it is behind a symbolic link, which --apply does not follow. Download it without --apply';
 const MADE_ALREADY =
   'it has the job’s contents already, and this machine has no record that the job wrote them. If another run did, and both must count, run the command again';
 
@@ -73,7 +74,7 @@ export async function applyJob(client: GridClient, job: JobSummary, folder: stri
         const source = (beforeChange && inheritedFrom) ?? job.id;
         const inputsOfShard = inputs.get(source) ?? (await inputsOf(client, source, signal));
         inputs.set(source, inputsOfShard);
-        const inputAt = await inputsOfShard.of(shard);
+        const inputAt = await inputsOfShard.of(shard, origin?.root ?? folder);
         const isUnedited = (path: string): boolean =>
           timeOf(folder, path) <= (recallOrigin(inheritedFrom ?? job.id)?.packedAt ?? job.submittedAt);
         const versionAt = (path: string): string =>
@@ -88,10 +89,12 @@ export async function applyJob(client: GridClient, job: JobSummary, folder: stri
         // The user or a shard of the retry may have built on an applied change. It is made again only if it was undone.
         const present = new Set(inherited.filter((path) => done.has(path) && local.versionAt(path) !== versionAt(path)));
         const differs = unverifiedTest(attachment?.kind === 'files' ? attachment : undefined);
+        const isOwnLink = (path: string): boolean => inputAt(path)?.type === 'folder' && local.versionAt(path).startsWith('link ');
         const add = (path: string, after?: Item): void => {
           if (present.has(path)) return;
           if (differs(path)) refused.push({ path, reason: 'the machines of the quorum disagree' });
           else if (parentsOf(`${path}/`).some((name) => outer.has(name))) refused.push({ path, reason: 'it is outside the project' });
+          else if (parentsOf(after?.type === 'folder' ? `${path}/` : path).some(isOwnLink)) refused.push({ path, reason: BEHIND_LINK });
           // A job has a copy of each file to which a shard's own input links.
           const isOwn = input.file !== undefined && `${path}/`.startsWith(input.file.replace(/\/?$/, '/'));
           const isLink = isOwn && local.versionAt(path).startsWith('link ') && !versionAt(path).startsWith('link ');

@@ -1,3 +1,4 @@
+import { followLinks } from '#contract/data/input-links.ts';
 import { type ShardTable, TableRow } from '#contract/jobs/shard-table.ts';
 import { nullIfNotFound } from '#runtime/errors.ts';
 import { type Entry, foldersAbove } from '#runtime/files/file-entry.ts';
@@ -10,8 +11,12 @@ import { readLines } from '../pack/read-lines.ts';
 export interface ShardInputs {
   /** The paths of the shared files, of the shards' inputs, and of the files in those that `of` has read. */
   readonly paths: ReadonlySet<string>;
-  /** Returns a function that gives the entry of a path in the working directory with which a shard started. */
-  of(shard: number): Promise<(name: string) => Entry | undefined>;
+  /**
+   * Returns a function that gives the entry of a path in the working directory with which a shard started.
+   *
+   * @param root the folder that the job was submitted from. With it, a file behind the shard's links is also found at its real path.
+   */
+  of(shard: number, root?: string): Promise<(name: string) => Entry | undefined>;
 }
 
 function byPath(entries: readonly Entry[]): Map<string, Entry> {
@@ -53,9 +58,16 @@ export async function inputsOf(client: GridClient, job: string, signal?: AbortSi
 
   const filesIn = (entries: Map<string, Entry>) => [...entries.values()].flatMap(({ type, path }) => (type === 'folder' ? [] : path));
   const paths = new Set([...filesIn(shared), ...rows.flatMap((row) => row.path ?? [])]);
-  async function of(shard: number): ReturnType<ShardInputs['of']> {
+  async function of(shard: number, root = ''): ReturnType<ShardInputs['of']> {
     const row = rows[shard];
-    const own = byPath(row && table ? await entriesOf(row, table) : []);
+    const placed = row && table ? await entriesOf(row, table) : [];
+    const targets = new Map(row?.links);
+    const behindLinks = (targets.size === 0 ? [] : placed).flatMap((entry) => {
+      const real = followLinks(`${root}/${entry.path}`, (step) => targets.get(step));
+      const isMoved = real?.startsWith(`${root}/`) === true && real !== `${root}/${entry.path}`;
+      return isMoved ? { ...entry, path: real.slice(root.length + 1) } : [];
+    });
+    const own = byPath([...behindLinks, ...placed]);
     for (const name of filesIn(own)) paths.add(name);
     return (name) => own.get(name) ?? shared.get(name);
   }

@@ -14,7 +14,7 @@ import { shellWord } from '#runtime/os/shell-word.ts';
 import { type PackedJob, packJob } from '#sdk/client/pack-job.ts';
 import type { PackOptions } from '#sdk/client/pack/packing.ts';
 import { listed } from '#sdk/client/pack/amounts.ts';
-import { outerInputsOf } from '#sdk/client/pack/job-origin.ts';
+import { pathBelow } from '#sdk/client/pack/find-inputs.ts';
 import { jobOfFlags, namingFlags } from '#sdk/client/run-flags/job-of-flags.ts';
 import { badFlag } from '#sdk/client/run-flags/units.ts';
 
@@ -70,7 +70,7 @@ export async function runJob(operands: readonly string[], typed: readonly string
     }
     const client = clientOf(options);
     const packed = await pack();
-    if (options.apply === true) checkApplicable(packed[0]);
+    if (options.apply === true) checkApplicable(packed[0], Boolean(options.output?.length));
     await withRepairer(client, packed, async (jobs, repairerOf) => {
       const { submitted, upload } = await showSubmission(client, jobs, wait);
       for (const summary of submitted)
@@ -96,9 +96,12 @@ export async function runJob(operands: readonly string[], typed: readonly string
 }
 
 /** A shard's new files are usually beside its input, so that must be in the project. */
-function checkApplicable(packed: PackedJob): void {
-  const outer = packed.origin && outerInputsOf(packed.origin);
-  const name = packed.origin?.shardFiles.find((each) => outer?.has(each));
+function checkApplicable(packed: PackedJob, hasPatterns: boolean): void {
+  const { root = '', moved = [], shardFiles = [], scope } = packed.origin ?? {};
+  // Without patterns, a change behind a link of the project returns under its real path.
+  const followsLinks = scope !== 'project' && !hasPatterns;
+  const outer = new Set(moved.flatMap(([name, location]) => (followsLinks && pathBelow(root, location) !== null ? [] : name)));
+  const name = shardFiles.find((each) => outer.has(each));
   if (name === undefined) return;
   packed.close();
   const fix = 'match the files by their real paths, from a folder that contains them, or leave --apply out';
