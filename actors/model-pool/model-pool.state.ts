@@ -138,6 +138,8 @@ export interface SlotHolder {
   readonly device: string;
   /** The request has low priority, so any normal request preempts it. */
   readonly canWait: boolean;
+  /** The request is a piece of a large task. */
+  readonly isPiece?: boolean;
   /** The request was asked to give the slot up. */
   leaving: boolean;
   /** The request was asked to give the slot up, but cannot move. */

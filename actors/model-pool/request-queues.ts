@@ -20,8 +20,8 @@ export const claimantOf = (request: Acquirer): MemoryClaimant => (canWait(reques
 
 /** Requests of one kind may use the same devices. */
 export function kindOf(request: Acquirer): string {
-  const { exclude, notAvoided = false, images = false, scope } = request;
-  return `${exclude.join()} ${notAvoided} ${images} ${canWait(request)} ${keyOfScope(scope)} ${JSON.stringify(scope.limits)}`;
+  const { exclude, notAvoided = false, images = false, scope, piece } = request;
+  return `${exclude.join()} ${notAvoided} ${images} ${canWait(request)} ${!piece} ${keyOfScope(scope)} ${JSON.stringify(scope.limits)}`;
 }
 
 /** The batch with the fewest slots goes first, and among equals the shortest, such as a trial. */

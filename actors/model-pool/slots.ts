@@ -12,6 +12,7 @@ const KEEP_MS = 1_000;
 const AUDIT_WAIT_MS = 60_000;
 
 type SlotsArgs = Pick<PoolParts, 'context' | 'replicas' | 'queues'>;
+type SlotTaker = Pick<Acquirer, 'owner' | 'key' | 'priority' | 'usesVocabulary' | 'lane' | 'piece'>;
 
 interface HeldSlots {
   readonly replicas: ReplicaEntry[];
@@ -47,17 +48,13 @@ export class Slots {
   }
 
   /** Records the slot and watches its `owner`, so that the slot is freed if the generation ends without releasing it. */
-  take(
-    { owner, key, priority, usesVocabulary, lane }: Pick<Acquirer, 'owner' | 'key' | 'priority' | 'usesVocabulary' | 'lane'>,
-    entry: ReplicaEntry,
-    blocks?: number,
-  ): void {
+  take({ owner, key, priority, usesVocabulary, lane, piece }: SlotTaker, entry: ReplicaEntry, blocks?: number): void {
     const { context } = this.#args;
     const kind = usesVocabulary === true ? 'vocabularyTasks' : 'active';
     if (kind === 'active') {
       if (blocks !== undefined) this.#starts.set(owner, { entry, blocks, others: entry.active });
       const holder = { owner, key, batch: lane?.batch.id, device: entry.device, canWait: canWait({ priority }) };
-      this.active.set(owner, { ...holder, leaving: false, stays: false });
+      this.active.set(owner, { ...holder, isPiece: piece !== undefined, leaving: false, stays: false });
     }
     entry[kind] += 1;
     const held = this.#held.get(owner);
@@ -132,6 +129,16 @@ export class Slots {
     const isEarlyAudit = readyOnly === true && now - since < AUDIT_WAIT_MS;
     const lines = isEarlyAudit ? this.active.values().filter(({ batch }) => batch !== undefined) : [];
     return [...this.#kept.values(), ...lines].map(({ device }) => device);
+  }
+
+  /**
+   * The devices that must take no further piece of a large task. An engine serves its slots in turn, so pieces that start together also
+   * end together, and a query that found no slot would wait for all of them.
+   */
+  reservedForQueries(): string[] {
+    const pieces = Map.groupBy(this.active.values(), ({ device, isPiece }) => isPiece && device);
+    const isFull = ({ device, capacity }: ReplicaEntry): boolean => (pieces.get(device)?.length ?? 0) >= Math.max(1, capacity - 1);
+    return this.#args.replicas.assignable.filter(isFull).map(({ device }) => device);
   }
 
   /** Ends the wait for a lane, and returns the device that has waited. */

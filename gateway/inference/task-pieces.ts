@@ -15,6 +15,8 @@ import { ModelRefused, requestCancelled } from './errors.ts';
 const PIECE = { inputs: 16, tokens: 2_000 };
 const QUICK_MS = 200;
 const MAX_SCALE = 8;
+/** A task with more inputs counts as pieces even if one piece has them all, and so leaves each replica a slot for queries. */
+const MAX_QUERY_INPUTS = 4;
 
 export interface TaskWork {
   readonly task: ModelTask;
@@ -52,7 +54,7 @@ function pieceOf(task: ModelTask, from: number, to: number): ModelTask {
 
 /**
  * Runs a task, and divides the inputs of an embedding or reranking into pieces, each with a generation of its own. The next piece asks for
- * a slot when the previous one has got one. A request thus fills all free slots, but has only one place in the queue. The first failure
+ * a slot when the previous one has got one. A request thus fills the free slots, but has only one place in the queue. The first failure
  * ends all pieces.
  */
 export class TaskPieces {
@@ -100,8 +102,8 @@ export class TaskPieces {
     const scale = this.#scale;
     const to = this.#endOfPiece(from);
     const rest = this.#inputs.length - to;
-    const place: GenerationArgs['piece'] =
-      from + rest === 0 ? undefined : { isFirst: from === 0, following: Math.ceil(rest / (to - from)) };
+    const isQuery = from + rest === 0 && to <= MAX_QUERY_INPUTS;
+    const place: GenerationArgs['piece'] = isQuery ? undefined : { isFirst: from === 0, following: Math.ceil(rest / (to - from)) };
     const piece: Piece = { values: [], isDone: false };
     let startedAt: number | undefined;
     this.#undelivered.push(piece);

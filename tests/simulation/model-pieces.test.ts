@@ -72,28 +72,38 @@ describe('an embedding request', () => {
       expect(await usage()).toMatchObject([{ requests: 1, promptTokens: 1_200 }]);
     }));
 
-  it('overtakes the indexing of its own key', () =>
+  it.for([
+    [1, 160],
+    [3, 80],
+    [4, 60],
+    [8, 160],
+    [8, 5],
+  ] as const)('overtakes %i indexing requests of its own key with %i texts each, after one input of each slot', ([requests, count]) =>
     withSystem(async (stage) => {
       const { embed, finish, inputs } = await scene(stage, { replicas: 1 });
-      const indexing = Promise.all(Array.from({ length: 8 }, () => embed(texts(160))));
-      await stage.host.advance(20_000);
-      const before = inputs();
-      await finish(embed(['0']));
-      expect(inputs() - before).toBeLessThanOrEqual((SEQUENCES + 1) * PIECE_INPUTS);
-      await finish(indexing);
-    }));
+      const indexing = Promise.all(Array.from({ length: requests }, () => embed(texts(count))));
+      await stage.host.advance(100);
+      for (const query of [1, 4, 1]) {
+        const before = inputs();
+        expectVectors(await finish(embed(texts(query))), query);
+        expect(inputs() - before).toBeLessThanOrEqual(query * SEQUENCES + 1);
+      }
+      for (const reply of await finish(indexing)) expectVectors(reply, count);
+    }),
+  );
 
-  it('is not starved by a stream of queries', () =>
+  it.for([4, 8])('is not starved by a stream of requests with %i texts', (length) =>
     withSystem(async (stage) => {
       const { embed, finish } = await scene(stage, { replicas: 1 });
       const state = { isIndexing: true };
       const clients = Array.from({ length: 12 }, async () => {
-        while (state.isIndexing) await embed(texts(8));
+        while (state.isIndexing) await embed(texts(length));
       });
       expectVectors(await finish(embed(texts(48))), 48);
       state.isIndexing = false;
       await finish(Promise.all(clients));
-    }));
+    }),
+  );
 
   it('names an overlong input by its index in the request, and ends all pieces', () =>
     withSystem(async (stage) => {
