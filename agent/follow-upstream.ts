@@ -1,6 +1,7 @@
 import { setMaxListeners } from 'node:events';
 
 import { createHttpClient, type HttpClient, ServedError } from '#agent/inference/http-engine/http-client.ts';
+import { isRefused } from '#agent/inference/upstream/server-signs.ts';
 import { describeCards, type ListedModel, modelCards } from '#agent/inference/upstream/upstream-models.ts';
 import { rootOf } from '#agent/inference/upstream/upstream-traits.ts';
 import { upstream } from '#agent/inference/upstream/upstream.ts';
@@ -44,6 +45,7 @@ export async function followUpstream(
   let isCancelled = false;
   let stopped = newStop();
   let unreached = 0;
+  const outages = { count: 0 };
 
   function offerOf({ id, ...traits }: ListedModel): OfferedUpstream {
     log.info({ model: id, url, server: traits.kind, contextSize: traits.contextSize }, 'offering a model of an upstream server');
@@ -55,6 +57,7 @@ export async function followUpstream(
       model: id,
       traits,
       stopped: stopped.signal,
+      outages,
       onTemplate: () => offers.observe(engine, { takesTools: true }),
     });
     return {
@@ -105,6 +108,7 @@ export async function followUpstream(
   function failed(error: unknown): void {
     if (listed !== null) log.warn({ url, reason: messageOf(error) }, 'the upstream does not list its models; the agent waits for it');
     listed = null;
+    if (isRefused(error)) outages.count += 1;
     // A server that only answers late may be busy with the grid's requests.
     const isUnreached = error instanceof ServedError && error.cause instanceof TypeError;
     unreached = isUnreached ? unreached + 1 : 0;

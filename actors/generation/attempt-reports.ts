@@ -13,7 +13,7 @@ import type { Generation } from './generation.ts';
 const MAX_TIMEOUT_EXTENSION = 10;
 
 type Report<K extends 'tokens' | 'values' | 'ending' | 'ended'> = Parameters<GenerationRef[K]>[0];
-type ReportedEnd = Pick<SeenAnswer, 'outcome' | 'routes'> & TokenUsage;
+type ReportedEnd = Pick<SeenAnswer, 'outcome' | 'routes'> & Pick<GenerationResult, 'signs'> & TokenUsage;
 
 /** Checks what a device reports about its attempt. Whatever reaches the sink is in the token log, in order and without a gap. */
 export class AttemptReports {
@@ -130,8 +130,8 @@ export class AttemptReports {
     this.#attempts.lose({ code: 'ENGINE', reason, promptTokens: 0 }, 'cancel');
   }
 
-  #resultOf(attempt: GenerationAttempt, { outcome, routes, ...counts }: ReportedEnd): GenerationResult {
+  #resultOf(attempt: GenerationAttempt, { outcome, routes, signs, ...counts }: ReportedEnd): GenerationResult {
     const used = chargeable(counts, this.#generation.work, { tokens: this.#generation.log.tokens.length, output: attempt.output });
-    return { finish: outcome, device: attempt.device, ...used, ...(routes && { stages: stagesOf(routes) }) };
+    return { finish: outcome, device: attempt.device, ...used, ...(signs && { signs }), ...(routes && { stages: stagesOf(routes) }) };
   }
 }

@@ -1,6 +1,7 @@
 import type { z } from 'zod';
 
 import type { RouteStage } from '#actors/device/models/stage.protocol.ts';
+import type { ServerSigns } from '#contract/inference/generation-end.ts';
 import type { TokenLogprob } from '#contract/inference/generation.ts';
 import type { ValuesMessage } from '#contract/inference/model-task.ts';
 import type { GridError } from '#runtime/errors.ts';
@@ -10,6 +11,7 @@ import type { WorkFailure, TokenUsage } from './generation-work.ts';
 export interface GenerationResult extends TokenUsage {
   readonly finish: 'stop' | 'length' | 'cancelled';
   readonly device: string;
+  readonly signs?: ServerSigns | undefined;
   /** For a split model: the stages of the last attempt. */
   readonly stages?: readonly RouteStage[];
 }

@@ -2,7 +2,7 @@ import { z } from 'zod';
 
 import type { ModelUse } from '#contract/gguf/memory-estimate.ts';
 import { DraftCounts } from '#contract/inference/drafts.ts';
-import { GenerationEndingMessage, GenerationFailure } from '#contract/inference/generation-end.ts';
+import { GenerationEndingMessage, GenerationFailure, ServerSigns } from '#contract/inference/generation-end.ts';
 import { type GenerationRequest, TokenLogprob } from '#contract/inference/generation.ts';
 import { type ModelTask, ValuesMessage } from '#contract/inference/model-task.ts';
 import { SavedUse } from '#contract/inference/saved-states.ts';
@@ -91,6 +91,7 @@ export const GenerationEnd = z.discriminatedUnion('outcome', [
     ...Counts,
     drafts: DraftCounts.optional(),
     proof: AnswerProof.optional(),
+    signs: ServerSigns.optional(),
   }),
   z.strictObject({
     outcome: z.literal('failed'),

@@ -1,5 +1,5 @@
 import type { DraftCounts } from '#contract/inference/drafts.ts';
-import { type GenerationFailure, isRetryable } from '#contract/inference/generation-end.ts';
+import { type GenerationFailure, isRetryable, type ServerSigns } from '#contract/inference/generation-end.ts';
 import type { TokenLogprob } from '#contract/inference/generation.ts';
 
 import { type AnswerProof, type Ending, type GenerationEnd, shortReason, type TaskValues } from './host-protocol.ts';
@@ -13,6 +13,7 @@ export type GenerationOutcome =
       readonly cachedTokens?: number | undefined;
       readonly drafts?: DraftCounts | undefined;
       readonly proof?: AnswerProof | undefined;
+      readonly signs?: ServerSigns | undefined;
       readonly retryable: false;
     }
   | {

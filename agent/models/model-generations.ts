@@ -120,6 +120,7 @@ export class ModelGenerations {
         : {
             ...(end.cachedTokens !== undefined && { cachedTokens: end.cachedTokens }),
             ...(end.drafts && { drafts: end.drafts }),
+            ...(end.signs && { signs: end.signs }),
           };
     const receipt = signer?.sign(end);
     const signed = receipt === undefined || receipt === null ? {} : { receipt };

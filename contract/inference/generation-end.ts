@@ -58,6 +58,17 @@ export function isRetryable(code: GenerationFailure): boolean {
 /** The bound is a task of 2,048 texts that each fill the largest context. */
 const UsedTokens = Count.max(0x8000_0000);
 
+/** What a model's server has shown of its weights during a request of a batch. */
+export const ServerSigns = z.strictObject({
+  /** The digest or the size in its list of models. */
+  weights: z.string().max(200).optional(),
+  /** The `model` of its answer. */
+  model: z.string().max(200).optional(),
+  /** Changes with its `system_fingerprint`, and when it restarts. The weights may then be the same or not. */
+  instance: z.string().max(200).optional(),
+});
+export type ServerSigns = z.infer<typeof ServerSigns>;
+
 /** The completion is whole. The engine now computes its likelihoods, and `generationEnded` follows with the statement. */
 export const GenerationEndingMessage = z.strictObject({
   type: z.literal('generationEnding'),
@@ -80,6 +91,7 @@ export const GenerationEndedMessage = z.strictObject({
   cachedTokens: UsedTokens.optional(),
   /** Present if this device verified drafts, unless the session that permitted them has ended. */
   drafts: DraftCounts.optional(),
+  signs: ServerSigns.optional(),
   /** Set if the outcome is `failed`. */
   code: GenerationFailure.optional(),
   reason: z.string().max(2000).optional(),

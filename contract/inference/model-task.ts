@@ -41,6 +41,8 @@ export type Truncation = z.infer<typeof Truncation>;
 
 /** In a piece of a request: the index of its first input in that request, by which errors name an input. */
 const FirstIndex = Count.optional();
+/** The task has low priority, as in a batch. */
+const CanWait = z.literal(true).optional();
 
 /** Work on a model that returns values instead of a completion. The values arrive in input order, followed by the end message. */
 export const ModelTask = z.discriminatedUnion('kind', [
@@ -49,6 +51,7 @@ export const ModelTask = z.discriminatedUnion('kind', [
     kind: z.literal('embedding'),
     inputs: z.array(Input).min(1).max(2048),
     firstIndex: FirstIndex,
+    canWait: CanWait,
     truncation: Truncation.optional(),
   }),
   ...TokenizerTask.options,
@@ -62,6 +65,7 @@ export const ModelTask = z.discriminatedUnion('kind', [
     query: Text,
     documents: z.array(Text).min(1).max(2048),
     firstIndex: FirstIndex,
+    canWait: CanWait,
     truncation: Truncation.optional(),
   }),
   /** The likelihood of each token of a prompt, with this many alternatives. The first token has no likelihood, and is reported with 0. */

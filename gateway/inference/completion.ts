@@ -186,7 +186,7 @@ function startWhole({ completion, headers, formatError, start }: Accepted<WholeC
     cancel: () => started.cancel(),
     over: started.over.then((end) => {
       const where = device === undefined ? {} : { device };
-      return end.ok ? { status: 200, body: renderer.body(end.usage), ...where } : { ...formatError(end.error), ...where };
+      return end.ok ? { status: 200, body: renderer.body(end.usage), signs: end.signs, ...where } : { ...formatError(end.error), ...where };
     }),
   };
 }

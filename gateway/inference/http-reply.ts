@@ -1,5 +1,6 @@
 import type { FastifyReply } from 'fastify';
 
+import type { ServerSigns } from '#contract/inference/generation-end.ts';
 import { Refusal } from '#runtime/actor/errors.ts';
 
 import { whenClosed } from '../http/requests.ts';
@@ -9,7 +10,7 @@ import type { HttpReply } from './dialect.ts';
 /** A response that is not streamed and is still being computed. */
 export interface Whole {
   readonly headers: Readonly<Record<string, string>>;
-  readonly over: Promise<HttpReply & { readonly device?: string }>;
+  readonly over: Promise<HttpReply & { readonly device?: string; readonly signs?: ServerSigns | undefined }>;
   cancel(): void;
 }
 

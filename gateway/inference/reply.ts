@@ -7,6 +7,7 @@ import type { FoundModel } from '#actors/model-pool/model-pool.protocol.ts';
 import { contextsDiffer } from '#actors/model-pool/server-variants.ts';
 import type { Principal } from '#actors/tenant/tenant.protocol.ts';
 import type { DraftCounts } from '#contract/inference/drafts.ts';
+import type { ServerSigns } from '#contract/inference/generation-end.ts';
 import type { GenerationRequest, TokenLogprob } from '#contract/inference/generation.ts';
 import { positionSeed } from '#contract/inference/sampling.ts';
 import { withRevisionMarks } from '#contract/receipts/revision-marks.ts';
@@ -40,7 +41,7 @@ export interface ReplySink {
 }
 
 export type ReplyEnd =
-  | { readonly ok: true; readonly usage: ReplyUsage }
+  | { readonly ok: true; readonly usage: ReplyUsage; readonly signs?: ServerSigns }
   | { readonly ok: false; readonly error: unknown; readonly usage: ReplyUsage };
 
 export interface Reply {
@@ -99,6 +100,7 @@ export function openReply({ choices, n, sink, request, refused }: OpenReplyOptio
   let failure: { readonly error: unknown } | null = null;
   let isRefused = false;
   let isUnanswered = false;
+  let signs: ServerSigns | undefined;
   const checked = request !== undefined && hasSchemas(request) && request;
 
   function usage(): ReplyUsage {
@@ -110,7 +112,8 @@ export function openReply({ choices, n, sink, request, refused }: OpenReplyOptio
   /** Called when one choice has ended. The reply waits for all of them, so that its usage is complete. */
   function onChoiceEnded(): void {
     unfinished -= 1;
-    if (unfinished === 0) resolve(failure === null ? { ok: true, usage: usage() } : { ok: false, error: failure.error, usage: usage() });
+    if (unfinished > 0) return;
+    resolve(failure === null ? { ok: true, usage: usage(), ...(signs && { signs }) } : { ok: false, error: failure.error, usage: usage() });
   }
 
   function fail(error: unknown, refusal = false): void {
@@ -129,6 +132,7 @@ export function openReply({ choices, n, sink, request, refused }: OpenReplyOptio
   }
 
   function ended(index: number, result: GenerationResult, reasoning: ReasoningTokens, whole: string): void {
+    signs ??= result.signs;
     completionTokens += result.completionTokens;
     reasoningTokens += reasoning.of(result.completionTokens);
     drafts.proposed += result.drafts?.proposed ?? 0;

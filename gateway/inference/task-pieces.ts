@@ -4,6 +4,7 @@ import { estimateTokenCount } from '#actors/generation/generation-work.ts';
 import type { GenerationRef } from '#actors/generation/generation.protocol.ts';
 import { knownContext } from '#actors/model-pool/found-models.ts';
 import type { FoundModel } from '#actors/model-pool/model-pool.protocol.ts';
+import type { ServerSigns } from '#contract/inference/generation-end.ts';
 import type { ModelTask } from '#contract/inference/model-task.ts';
 import { UPSTREAM_SIZE } from '#contract/inference/models.ts';
 import type { GridError } from '#runtime/errors.ts';
@@ -31,6 +32,7 @@ interface TaskEnd {
   promptTokens: number;
   /** The first device that has worked on the task. */
   device?: string;
+  signs?: ServerSigns | undefined;
   failure?: GridError;
 }
 
@@ -121,7 +123,8 @@ export class TaskPieces {
         },
         text: () => {},
         values: (values) => void piece.values.push({ ...values, from: from + values.from }),
-        ended: ({ finish, promptTokens }) => {
+        ended: ({ finish, promptTokens, signs }) => {
+          this.#end.signs ??= signs;
           this.#end.promptTokens += promptTokens;
           if (host.clock.now() - (startedAt ?? 0) < QUICK_MS) this.#scale = Math.max(this.#scale, Math.min(2 * scale, MAX_SCALE));
           piece.isDone = true;

@@ -40,10 +40,13 @@ const Undecided = z
 export async function startTask(context: InferenceContext, call: EndpointCall, asked: Task): Promise<Whole> {
   const named = typeof asked.model === 'string' ? await requireModel(context, call.by, asked.model) : asked.model;
   const side = named.settings?.truncate === true && Undecided.safeParse(call.body).data;
+  const tier = tierFor(call, asked.tier);
+  const terms: Pick<Extract<ModelTask, { kind: 'rerank' }>, 'truncation' | 'canWait'> = {
+    ...(side && { truncation: { side } }),
+    ...(tier === 'flex' && { canWait: true }),
+  };
   const task: Task =
-    side && (asked.task.kind === 'embedding' || asked.task.kind === 'rerank')
-      ? { ...asked, task: { truncation: { side }, ...asked.task } }
-      : asked;
+    asked.task.kind === 'embedding' || asked.task.kind === 'rerank' ? { ...asked, task: { ...terms, ...asked.task } } : asked;
   if (task.task.kind === 'embedding') checkServerKind(named, 'embeddings');
   const { found, admitted } = await admitToModel(context, call, named, 0);
   const ignored = [...taskDifferences(found, task.task), ...(task.ignored ?? [])];
@@ -58,16 +61,16 @@ export async function startTask(context: InferenceContext, call: EndpointCall, a
     job: call.by.job,
     modelScopes: call.by.models,
     deviceLimits: call.by.deviceLimits,
-    ...waitingAs(tierFor(call, task.tier)),
+    ...waitingAs(tier),
   });
   return {
     headers,
     cancel: () => pieces.cancel(),
-    over: pieces.over.then(({ promptTokens, device, failure }) => {
+    over: pieces.over.then(({ promptTokens, device, signs, failure }) => {
       admitted.settle(promptTokens);
       return {
         ...(failure === undefined ? task.render(promptTokens) : { ...task.formatError(failure), cause: failure }),
-        ...(device === undefined ? {} : { device }),
+        ...(device === undefined ? {} : { device, signs }),
       };
     }),
   };

@@ -32,6 +32,11 @@ const Message = z.union([z.string(), z.object({ message: z.string() }).transform
 /** Most servers report an error in `error`. SGLang uses `message`, and FastAPI `detail`. */
 const ErrorBody = z.object({ error: Message, message: Message, detail: Message }).partial();
 
+const Name = z.string().optional().catch(undefined);
+/** The fields by which a response says what has computed it. */
+export const AnswerNames = z.object({ model: Name, system_fingerprint: Name });
+export type AnswerNames = z.infer<typeof AnswerNames>;
+
 export interface HttpClient {
   /** @throws ServedError if the status is not 200, or the body does not match `schema` */
   get<T>(path: string, schema: z.ZodType<T>, signal: AbortSignal): Promise<T>;

@@ -3,6 +3,7 @@ import type { EngineEvents, EngineProcess } from '#agent/inference/engine.ts';
 import { Heartbeats } from '#agent/inference/heartbeats.ts';
 import { type AnswerProof, type GenerationEnd, type LoadOptions, shortReason, type ToHost } from '#agent/inference/host-protocol.ts';
 import { createTokenBatcher, type TokenBatcher } from '#agent/inference/token-batcher.ts';
+import type { ServerSigns } from '#contract/inference/generation-end.ts';
 import type { GenerationRequest } from '#contract/inference/generation.ts';
 import type { Host } from '#runtime/actor/host.ts';
 
@@ -50,7 +51,7 @@ export interface ServedBackend {
 
 /** The requests that a server works on. Each change is reported with the number of those that wait for the server. */
 class OpenRequests {
-  readonly #open = new Map<string, { readonly cancel: AbortController; readonly credit: Credit }>();
+  readonly #open = new Map<string, { readonly cancel: AbortController; readonly credit: Credit; signs?: ServerSigns }>();
   readonly #emit: EngineEvents['onMessage'];
   readonly #onTick: (evaluating: number) => void;
   /** The number of generations that are waiting for their consumer, and not for the server. */
@@ -93,9 +94,15 @@ class OpenRequests {
     for (const id of this.#open.keys()) this.cancel(id);
   }
 
+  keepSigns(id: string, signs: ServerSigns): void {
+    const request = this.#open.get(id);
+    if (request !== undefined) request.signs = signs;
+  }
+
   end(id: string, end: GenerationEnd): void {
+    const signs = end.outcome === 'failed' ? undefined : this.#open.get(id)?.signs;
     this.#open.delete(id);
-    this.#emit({ type: 'ended', id, end });
+    this.#emit({ type: 'ended', id, end: { ...end, ...(signs && { signs }) } });
     this.tick();
   }
 
@@ -164,10 +171,11 @@ export function serveEngine(
       completionTokens,
     );
     const take = (): Promise<void> => requests.take(credit, batcher);
+    const onSigns = (signs: ServerSigns): void => requests.keepSigns(id, signs);
     let end: GenerationEnd;
     try {
       if (loaded === undefined) throw new ServedError('NOT_READY', 'the model is not loaded');
-      end = await backend.complete({ request, tenant, followsHang, options: loaded, batcher, take, onProgress, onPrompt, signal });
+      end = await backend.complete({ request, tenant, followsHang, options: loaded, batcher, take, onProgress, onPrompt, onSigns, signal });
       batcher.flush();
     } catch (error) {
       batcher.flush();
@@ -182,7 +190,7 @@ export function serveEngine(
     const end = await (
       loaded === undefined
         ? Promise.reject(new ServedError('NOT_READY', 'the model is not loaded'))
-        : backend.compute({ task, followsHang, values, onProgress, signal })
+        : backend.compute({ task, followsHang, values, onProgress, onSigns: (signs) => requests.keepSigns(id, signs), signal })
     ).then(
       (promptTokens): GenerationEnd => ({ outcome: 'stop', promptTokens, completionTokens: 0 }),
       (error: unknown) => endOf(error, signal),

@@ -4,7 +4,7 @@ import type { TaskValues } from '#agent/inference/host-protocol.ts';
 import { unitVector } from '#agent/inference/unit-vector.ts';
 import type { ModelTask, Truncation } from '#contract/inference/model-task.ts';
 
-import { type HttpClient, ServedError, undefinedIfUnsupported } from './http-client.ts';
+import { AnswerNames, type HttpClient, ServedError, undefinedIfUnsupported } from './http-client.ts';
 import { cannotTruncate, embeddingInputs, refuseUncutPairs, type ServerTokenizer } from './served-inputs.ts';
 import type { WatchedWork } from './stall-watch.ts';
 
@@ -14,8 +14,8 @@ const INPUTS_PER_REQUEST = 16;
 const Index = z.number().int().nonnegative();
 /** For reranking, many servers report only `total_tokens`. That equals the prompt tokens, since nothing is generated. */
 const Usage = z.object({ prompt_tokens: Index.nullish(), total_tokens: Index.nullish() }).nullish();
-const Embeddings = z.object({ data: z.array(z.object({ index: Index, embedding: z.array(z.number()).min(1) })), usage: Usage });
-const Ranks = z.object({ results: z.array(z.object({ index: Index, relevance_score: z.number() })), usage: Usage });
+const Embeddings = AnswerNames.extend({ data: z.array(z.object({ index: Index, embedding: z.array(z.number()).min(1) })), usage: Usage });
+const Ranks = AnswerNames.extend({ results: z.array(z.object({ index: Index, relevance_score: z.number() })), usage: Usage });
 
 /** A task with numeric results, such as embeddings, on an HTTP engine. */
 export interface ServedTask extends WatchedWork {
@@ -43,11 +43,12 @@ export interface TaskCall {
  * @returns the number of input tokens
  * @throws ServedError
  */
-export async function computeByHttp(http: HttpClient, call: TaskCall, { task, values, onProgress, signal }: ServedTask): Promise<number> {
+export async function computeByHttp(http: HttpClient, call: TaskCall, work: ServedTask): Promise<number> {
+  const { task, values, onProgress, onAnswer, signal } = work;
   const { model, prefix, tokenizer, scoreOf = (score) => score } = call;
   const truncation = 'truncation' in task ? task.truncation : undefined;
   let promptTokens = 0;
-  async function ask<T extends { usage?: z.infer<typeof Usage> }>(
+  async function ask<T extends AnswerNames & { usage?: z.infer<typeof Usage> }>(
     path: string,
     body: object,
     count: number,
@@ -59,6 +60,7 @@ export async function computeByHttp(http: HttpClient, call: TaskCall, { task, va
     if (tokenizer?.truncates !== true && used > count * (truncation?.maxTokens ?? Infinity)) throw cannotTruncate();
     promptTokens += used;
     onProgress();
+    onAnswer?.(answer);
     return answer;
   }
   if (task.kind === 'embedding') {

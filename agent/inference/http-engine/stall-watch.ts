@@ -1,7 +1,7 @@
-import { isRetryable } from '#contract/inference/generation-end.ts';
+import { isRetryable, type ServerSigns } from '#contract/inference/generation-end.ts';
 import type { Cancellable, Host } from '#runtime/actor/host.ts';
 
-import { ServedError } from './http-client.ts';
+import { type AnswerNames, ServedError } from './http-client.ts';
 
 /** After this much silence the server gets a probe. Both times add up to the five minutes that `tolerateSilence` allows. */
 const SILENCE_MS = 180_000;
@@ -21,6 +21,9 @@ export interface WatchedWork {
   readonly followsHang?: true | undefined;
   /** Set if the request may have hung an earlier server. It is called once this server has shown that it still works. */
   readonly onCleared?: (() => void) | undefined;
+  /** Receives each response or event of the server. */
+  readonly onAnswer?: (answer: AnswerNames) => void;
+  readonly onSigns?: (signs: ServerSigns) => void;
 }
 
 /**

@@ -86,6 +86,11 @@ function kindOf(can: Model['can']): UpstreamTraits['modelKind'] {
   return can('completion') ? 'chat' : 'embeddings';
 }
 
+/** @param http for the server's root @throws ServedError */
+export async function ollamaDigest(http: HttpClient, model: string | undefined, signal: AbortSignal): Promise<string | undefined> {
+  return (await http.get('/api/tags', Tags, signal)).models.find(({ name }) => name === model)?.digest;
+}
+
 /**
  * The traits of each model by name, or null if the server is not Ollama.
  *

@@ -5,7 +5,7 @@ import { relevanceOf } from '#contract/inference/relevance.ts';
 import { UPSTREAM_CONTEXT } from '#contract/inference/models.ts';
 import { DEFAULT_TEXT_TOKENS, NO_TOKEN_LIMIT } from '#contract/inference/sampling.ts';
 
-import { type HttpClient, ServedError } from '../http-engine/http-client.ts';
+import { ServedError } from '../http-engine/http-client.ts';
 import { type PingedServer, tolerateSilence } from '../http-engine/long-silence.ts';
 import type { Completion, CompletionEnd, ServedBackend } from '../http-engine/served-engine.ts';
 import { computeByHttp, type ServedTask, type TaskCall } from '../http-engine/served-tasks.ts';
@@ -14,8 +14,9 @@ import { createTokenBatcher } from '../token-batcher.ts';
 import { type KnownTemplate, templateSource, type TemplateSource } from './hidden-template.ts';
 import { completeByOllama } from './ollama-chat.ts';
 import { refusingRepeatedFailure } from './repeated-failure.ts';
+import { type ObservedServer, withSigns } from './server-signs.ts';
 import { SharedContext } from './shared-context.ts';
-import { completeByUpstream, type UpstreamModel } from './upstream-chat.ts';
+import { completeByUpstream } from './upstream-chat.ts';
 import { inAcceptedForm } from './upstream-conversation.ts';
 import { UpstreamInfill } from './upstream-infill.ts';
 import { withReadableInputs } from './upstream-inputs.ts';
@@ -27,10 +28,7 @@ import type { UpstreamTraits } from './upstream-traits.ts';
 
 /** The part of an engine that does not depend on who runs the server. */
 
-interface Server extends PingedServer, Pick<UpstreamModel, 'model'> {
-  /** For its `/v1`. */
-  readonly http: HttpClient;
-  readonly root: HttpClient;
+interface Server extends PingedServer, ObservedServer {
   /** The server has requests and produces nothing. */
   readonly onStall: (reason: string) => void;
   /** Probes have shown whether the hidden template renders tools. */
@@ -44,10 +42,12 @@ export function upstreamRequests(
 ): Omit<ServedBackend, 'open' | 'close'> & Pick<StallWatch, 'cancelProbe'> {
   const watch = new StallWatch(server.host, server.onStall, !hasTokenizer(traits.kind));
   const templateFor = templateSource(server, traits, server.onTemplate);
+  const complete = completer(server, traits, watch, templateFor);
+  const compute = computer(server, traits, watch, templateFor);
   return {
     pid: undefined,
-    complete: completer(server, traits, watch, templateFor),
-    compute: computer(server, traits, watch, templateFor),
+    complete: (work) => ((work.request.priority ?? 0) < 0 ? withSigns(server, traits, work, complete) : complete(work)),
+    compute: (work) => ('canWait' in work.task ? withSigns(server, traits, work, compute) : compute(work)),
     cancelProbe: () => watch.cancelProbe(),
   };
 }

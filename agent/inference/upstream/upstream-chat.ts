@@ -177,6 +177,7 @@ export async function relayCompletion(
   try {
     for await (const chunk of start(request)(AbortSignal.any([signal, enough.signal]), onProgress)) {
       const [choice] = chunk.choices;
+      completion.onAnswer?.(chunk);
       // The server writes on after the stop string.
       if (reply.isStopped && choice !== undefined && !choice.finish_reason) break;
       usage = chunk.usage ?? usageIn(chunk) ?? usage;

@@ -2,7 +2,7 @@ import { z } from 'zod';
 
 import { parseJson } from '#contract/json-value.ts';
 
-import { codeOf, type HttpClient, parse, ServedError } from '../http-engine/http-client.ts';
+import { AnswerNames, codeOf, type HttpClient, parse, ServedError } from '../http-engine/http-client.ts';
 import { Logprobs } from './upstream-logprobs.ts';
 import type { UpstreamCall } from './upstream-request.ts';
 
@@ -37,7 +37,7 @@ const Choice = z.object({
 });
 export type Choice = z.infer<typeof Choice>;
 
-const Chunk = z.object({
+const Chunk = AnswerNames.extend({
   choices: z.array(Choice).max(1).default([]),
   usage: z
     .object({

@@ -4,7 +4,7 @@ import { SERVER_KINDS } from '#contract/inference/model-kind.ts';
 
 import { ModelChat } from '../chat/model-chat.ts';
 import type { HttpClient } from '../http-engine/http-client.ts';
-import { ollamaModels } from './ollama-models.ts';
+import { ollamaDigest, ollamaModels } from './ollama-models.ts';
 import { continuesMessages, observedImages } from './upstream-abilities.ts';
 import { llamaServerKind, vllmKind, withinBatch } from './upstream-kind.ts';
 import { UNKNOWN_TRAITS, type UpstreamTraits } from './upstream-traits.ts';
@@ -107,6 +107,18 @@ async function llamaServerModels(root: HttpClient, cards: readonly Card[]): Prom
 /** @param http for the server's `/v1` @throws ServedError if the server does not list its models */
 export async function modelCards(http: HttpClient): Promise<Card[]> {
   return (await http.get('/models', ModelList, AbortSignal.timeout(QUERY_TIMEOUT_MS))).data;
+}
+
+/** What the server lists now about a model's weights. Undefined if it does not answer. */
+export async function listedWeights(
+  { http, root, model }: { readonly http: HttpClient; readonly root: HttpClient; readonly model: string | undefined },
+  kind: UpstreamTraits['kind'],
+  cancelled: AbortSignal,
+): Promise<string | undefined> {
+  const signal = AbortSignal.any([cancelled, AbortSignal.timeout(QUERY_TIMEOUT_MS)]);
+  if (kind === 'ollama') return ollamaDigest(root, model, signal).catch(() => undefined);
+  const list = await http.get('/models', ModelList, signal).catch(() => undefined);
+  return weightsOf(list?.data.find(({ id }) => id === model)?.meta);
 }
 
 /** Asks the server about its listed models. Ollama may load some of them for that. */

@@ -4,11 +4,12 @@ import type { Host } from '#runtime/actor/host.ts';
 import { createHttpClient } from '../http-engine/http-client.ts';
 import { type ServedBackend, serveEngine } from '../http-engine/served-engine.ts';
 import type { KnownTemplate } from './hidden-template.ts';
+import type { ObservedServer } from './server-signs.ts';
 import { upstreamRequests } from './upstream-backend.ts';
 import { ModelList } from './upstream-models.ts';
 import { rootOf, UNKNOWN_TRAITS, type UpstreamTraits } from './upstream-traits.ts';
 
-export interface UpstreamOptions {
+export interface UpstreamOptions extends Pick<ObservedServer, 'outages'> {
   readonly host: Host;
   /** Up to and including `/v1`. */
   readonly url: string;
@@ -35,14 +36,14 @@ export function upstream(options: UpstreamOptions): StartEngine {
 }
 
 function createBackend(
-  { host, url, key, model, stopped, onTemplate }: UpstreamOptions,
+  { host, url, key, model, stopped, outages, onTemplate }: UpstreamOptions,
   traits: UpstreamTraits,
   onExit: (reason: string) => void,
 ): ServedBackend {
   const http = createHttpClient(url, key);
   const ping = (signal: AbortSignal) => http.get('/models', ModelList, signal);
   const requests = upstreamRequests(
-    { host, ping, http, root: createHttpClient(rootOf(url), key), model, onStall: onExit, onTemplate },
+    { host, ping, http, root: createHttpClient(rootOf(url), key), model, outages, onStall: onExit, onTemplate },
     traits,
   );
   function end(reason: string): void {

@@ -30,7 +30,7 @@ const RESULTS_PER_WRITE = 50;
 const CHARACTERS_PER_WRITE = 512 * 1024;
 
 export type Endpoint = (context: InferenceContext, call: EndpointCall) => Promise<Whole>;
-type Answer = LineResponse & { readonly headers?: object };
+type Answer = LineResponse & Pick<Awaited<Whole['over']>, 'device' | 'signs'> & { readonly headers?: object };
 
 interface LineRunnerOptions {
   readonly context: InferenceContext;
@@ -164,7 +164,7 @@ export class LineRunner {
       const isAwaited = host.clock.now() < running.reconnectDeadline && isInScope(by.models, String(model));
       const pause = tries.pauseAfter(answer, running.models.has(model) || isAwaited, () => host.random());
       if (pause !== null) return pause;
-      const { status, body, headers } = answer;
+      const { status, body, headers, device, signs } = answer;
       lanes.answered(outputTokensOf(body));
       const result = {
         id: `batch_req_${randomId()}`,
@@ -175,7 +175,10 @@ export class LineRunner {
           body,
           headers,
           model_fingerprint: status === 200 && fingerprints.size > 0 ? [...fingerprints].join() : undefined,
-          model_weights: after?.variants?.weights[0],
+          answered_at: signs && host.clock.now(),
+          model_weights: signs?.weights,
+          model_name: signs?.model,
+          model_server: signs?.instance && { device, instance: signs.instance },
         },
         error: null,
       };

@@ -1,0 +1,59 @@
+import { expect, it } from 'vitest';
+
+import { createHttpClient } from '#agent/inference/http-engine/http-client.ts';
+import { freePort } from '#agent/inference/llama-server/free-port.ts';
+import { upstreamRequests } from '#agent/inference/upstream/upstream-backend.ts';
+import { UNKNOWN_TRAITS, type UpstreamTraits } from '#agent/inference/upstream/upstream-traits.ts';
+import type { ServerSigns } from '#contract/inference/generation-end.ts';
+import { realHost } from '#runtime/host.ts';
+import { json, type Reply, scriptedHttp } from '#tests/support/scripted-http.ts';
+
+const VECTOR = { data: [{ index: 0, embedding: [1] }] };
+const OLLAMA = { kind: 'ollama', weights: 'at the last poll' } as const;
+const tags = (digest: string): Reply => json({ models: [{ name: 'm', size: 1, digest }] });
+
+/** Returns a function that embeds a text, and resolves with the signs. */
+function embedder(url: string, traits: Partial<UpstreamTraits>, outages = { count: 0 }) {
+  const clients = { root: createHttpClient(url, undefined), http: createHttpClient(`${url}/v1`, undefined) };
+  const server = { ...clients, host: realHost(), ping: async () => {}, onStall() {}, model: 'm', outages };
+  const { compute } = upstreamRequests(server, { ...UNKNOWN_TRAITS, ...traits });
+  return async (terms: { canWait?: true } = { canWait: true }) => {
+    let signs: ServerSigns | undefined;
+    const sinks = { values() {}, onProgress() {}, onSigns: (seen: ServerSigns) => void (signs = seen) };
+    await compute({ task: { kind: 'embedding', inputs: ['a'], ...terms }, signal: new AbortController().signal, ...sinks });
+    return signs;
+  };
+}
+
+it('reports the digest that Ollama lists now, and asks for it only in a batch', async () => {
+  const { url, calls } = await scriptedHttp({ '/api/tags': tags('new'), '/v1/embeddings': json(VECTOR) });
+  const embed = embedder(url, OLLAMA);
+  expect([await embed({}), calls.length]).toEqual([undefined, 1]);
+  expect(await embed()).toEqual({ weights: 'new' });
+});
+
+it('fails a request during which the model is replaced', async () => {
+  const replies: Record<string, Reply> = {
+    '/api/tags': tags('old'),
+    '/v1/embeddings'(response, call) {
+      replies['/api/tags'] = tags('new');
+      json(VECTOR)(response, call);
+    },
+  };
+  await expect(embedder((await scriptedHttp(replies)).url, OLLAMA)()).rejects.toThrow('replaced');
+});
+
+it('takes a refused connection for a restart, but not an error of the server', async () => {
+  const replies = { '/v1/embeddings': json({ ...VECTOR, model: 'm-1' }) };
+  const outages = { count: 0 };
+  const embed = embedder((await scriptedHttp(replies)).url, {}, outages);
+  const first = await embed();
+  expect(first?.model).toBe('m-1');
+  const working = replies['/v1/embeddings'];
+  replies['/v1/embeddings'] = json({}, 503);
+  await expect(embed()).rejects.toThrow('503');
+  replies['/v1/embeddings'] = working;
+  expect(await embed()).toEqual(first);
+  await expect(embedder(`http://127.0.0.1:${await freePort()}`, {}, outages)()).rejects.toThrow('cannot be reached');
+  expect((await embed())?.instance).not.toBe(first?.instance);
+});
