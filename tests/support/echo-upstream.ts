@@ -7,13 +7,15 @@ export async function echoUpstream(holds: (prompt: string) => boolean) {
   const held: (() => void)[] = [];
   let isReleased = false;
   const card = { id: 'echo', object: 'model', max_model_len: 4_096 };
+  /** Further fields of each answer. */
+  const names = {};
   const { url } = await scriptedHttp({
     '/v1/models': (response, call) => json({ data: [card] })(response, call),
     '/v1/chat/completions'(response, call) {
       const prompt = (call.body as { messages: { content: string }[] }).messages.at(-1)?.content ?? '';
       const choice = { index: 0, delta: { role: 'assistant', content: prompt.toUpperCase() }, finish_reason: 'stop' };
       const answer = (): void =>
-        events([{ choices: [choice], usage: { prompt_tokens: 1, completion_tokens: 1 } }, '[DONE]'])(response, call);
+        events([{ ...names, choices: [choice], usage: { prompt_tokens: 1, completion_tokens: 1 } }, '[DONE]'])(response, call);
       if (!isReleased && holds(prompt)) held.push(answer);
       else answer();
     },
@@ -23,5 +25,5 @@ export async function echoUpstream(holds: (prompt: string) => boolean) {
     for (const answer of held.splice(0)) answer();
   }
   onTestFinished(release);
-  return { url: `${url}/v1`, card, held, release };
+  return { url: `${url}/v1`, card, names, held, release };
 }

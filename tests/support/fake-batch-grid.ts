@@ -3,7 +3,7 @@ import { GridError } from '#runtime/errors.ts';
 import type { Batch } from '#sdk/client/api/models.ts';
 import type { TableFormat } from '#sdk/client/batches/output-table.ts';
 import { planTable, type TableFlags } from '#sdk/client/batches/plan-table.ts';
-import type { StoredAnswers, TableHost } from '#sdk/client/batches/table-run.ts';
+import type { StoredAnswers, TableHost } from '#sdk/client/batches/table-plan.ts';
 import { Packing } from '#sdk/client/pack/packing.ts';
 
 import { writeFiles } from './file-sets.ts';
@@ -20,18 +20,17 @@ export function fakeGrid(reply: (body: Body) => object = (body) => said(promptOf
   const files: string[] = [];
   const batches: Batch[] = [];
   const grid = { fingerprint: 'one', context: 256, isIdentified: true, losesResponse: false, reply, files, batches, sent: [] as Body[] };
+  /** `signs` are added to each response. */
+  const server = { isOffline: false, signs: {} };
   /** Without a reply, a question fails the run. */
   const user = { keeps: undefined as boolean | undefined, questions: [] as string[] };
   const store = (lines: object[]): string | null =>
     lines.length === 0 ? null : String(files.push(lines.map((line) => JSON.stringify(line)).join('\n')) - 1);
   const api: TableHost['api'] = {
-    callableModel: async (id) => ({
-      id,
-      kind,
-      fingerprint: grid.fingerprint,
-      context_length: grid.context,
-      weights_identified: grid.isIdentified,
-    }),
+    async callableModel(id) {
+      if (server.isOffline) throw new GridError('NOT_FOUND', `The model '${id}' does not exist`);
+      return { id, kind, fingerprint: grid.fingerprint, context_length: grid.context, weights_identified: grid.isIdentified };
+    },
     addFile: async (form) => ({ id: String(files.push(await (form.get('file') as Blob).text()) - 1) }),
     openFile: async (id) => new Response(files[Number(id)]),
     batches: async () => ({ data: batches.toReversed() }),
@@ -48,7 +47,7 @@ export function fakeGrid(reply: (body: Body) => object = (body) => said(promptOf
       const responses = lines.map((line) => {
         const { custom_id, body } = JSON.parse(line) as { custom_id: string; body: Body };
         grid.sent.push(body);
-        const response = { body: grid.reply(body), model_fingerprint: grid.fingerprint, model_weights: grid.weights };
+        const response = { body: grid.reply(body), model_fingerprint: grid.fingerprint, answered_at: grid.sent.length, ...server.signs };
         return { custom_id, response, error: null };
       });
       const only = (failed: boolean) => store(responses.filter(({ response }) => 'error' in response.body === failed).reverse());
@@ -87,5 +86,5 @@ export function fakeGrid(reply: (body: Body) => object = (body) => said(promptOf
       stored: planned.stored,
     };
   }
-  return Object.assign(grid, { api, user, plan, run });
+  return Object.assign(grid, { api, user, server, plan, run });
 }

@@ -14,7 +14,8 @@ import { planTable, type TableFlags } from '#sdk/client/batches/plan-table.ts';
 import { hasEnded } from '#sdk/client/batches/progress.ts';
 import { CUT, DEFAULT_MAX_TOKENS } from '#sdk/client/batches/questions.ts';
 import { ANSWERS_SUFFIX } from '#sdk/client/batches/side-files.ts';
-import { NO_ANSWERS, type StoredAnswers, type TableHost, type TableRun } from '#sdk/client/batches/table-run.ts';
+import { NO_ANSWERS, type StoredAnswers, type TableHost } from '#sdk/client/batches/table-plan.ts';
+import type { TableRun } from '#sdk/client/batches/table-run.ts';
 import { follow } from '#sdk/client/follow.ts';
 import { counted } from '#sdk/client/pack/amounts.ts';
 import { Packing } from '#sdk/client/pack/packing.ts';
@@ -73,7 +74,7 @@ async function readAnswers(file: string | null): Promise<StoredAnswers> {
       head ??= JSON.parse(lines.shift() ?? '') as typeof head;
       for (const line of lines) answers.set(...(JSON.parse(line) as [string, string]));
     }
-    return head === undefined ? NO_ANSWERS : { batches: [...head.batches], newest: head.newest, answers };
+    return head === undefined ? NO_ANSWERS : { ...head, batches: [...head.batches], answers };
   } catch {
     throw badFlag('--table', `${file} does not have the answers of an earlier run`, 'move it away, or name another table');
   }

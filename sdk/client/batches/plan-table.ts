@@ -1,10 +1,14 @@
+import { nullIfNotFound } from '#runtime/errors.ts';
+
+import type { CallableModel } from '../api/models.ts';
 import { listed } from '../pack/amounts.ts';
 import type { Packing } from '../pack/packing.ts';
 import { readWhole } from '../pack/read-lines.ts';
 import { badFlag } from '../run-flags/units.ts';
 import { readInputTable, sourceOf, type TableSource } from './input-table.ts';
 import { placeholdersOf, type QuestionFlags, questionsOf, rowFiller } from './questions.ts';
-import { digestOf, NO_ANSWERS, type TableHost, TableRun } from './table-run.ts';
+import { latestBatches, NO_ANSWERS, type StoredAnswers, type TableHost } from './table-plan.ts';
+import { digestOf, TableRun } from './table-run.ts';
 
 export interface TableFlags extends TableSource, Omit<QuestionFlags, 'prompt'> {
   readonly model: string;
@@ -18,6 +22,19 @@ export interface TableFlags extends TableSource, Omit<QuestionFlags, 'prompt'> {
   readonly askAgain?: boolean | undefined;
 }
 
+/** An upstream's model leaves the grid's list with its machine. Its answers remain, and an earlier run has what is needed to find them. */
+async function findModel(host: TableHost, id: string, stored: StoredAnswers): Promise<{ model: CallableModel; isOffline: boolean }> {
+  try {
+    return { model: await host.api.callableModel(id), isOffline: false };
+  } catch (error) {
+    nullIfNotFound(error);
+    const card = (await latestBatches(host)).find(({ metadata }) => metadata?.['model'] === id && 'card' in metadata)?.metadata?.['card'];
+    const known = card === undefined ? stored.model : { ...(JSON.parse(card) as CallableModel), id };
+    if (known?.id !== id) throw error;
+    return { model: { ...known, weights_identified: false }, isOffline: true };
+  }
+}
+
 /**
  * Reads and checks everything, and uploads nothing. Warnings go to `packing`.
  *
@@ -29,17 +46,24 @@ export async function planTable(host: TableHost, packing: Packing, given: TableF
   if ([csv, jsonl, each].filter((source) => source !== undefined).length !== 1)
     throw badFlag('--model', 'a model needs exactly one source of rows', 'give --csv FILE, --jsonl FILE or --each PATTERN');
   const flags = { ...given, prompt: given.prompt ?? (each === undefined ? '' : '{text}') };
-  const model = await host.api.callableModel(given.model);
+  const { model, isOffline } = await findModel(host, given.model, stored);
   const schemaText = schema && (await readWhole(await sourceOf(packing, schema, '--schema'))).lines.join('');
   const questions = questionsOf(model, flags, schemaText);
   const table = await readInputTable(packing, given, placeholdersOf(flags));
   const places = table.rows.map(({ where }) => where);
   const name = csv ?? jsonl ?? listed(places, 1);
-  const digest = digestOf(model.fingerprint, flags.prompt, csv ?? jsonl ?? each?.[0]);
-  const metadata = { table: digest, model: model.id, name: name.slice(0, 200) };
+  const { kind, fingerprint, context_length: context } = model;
+  const digest = digestOf(fingerprint, flags.prompt, csv ?? jsonl ?? each?.[0]);
+  const metadata = {
+    table: digest,
+    model: model.id,
+    name: name.slice(0, 200),
+    card: JSON.stringify({ kind, fingerprint, context_length: context }),
+  };
   const fillerOf = rowFiller(table, flags, questions);
   return new TableRun(host, {
     model,
+    isOffline,
     questions,
     table: { ...table, rows: table.rows.slice(0, limit) },
     fillerOf,
@@ -47,6 +71,6 @@ export async function planTable(host: TableHost, packing: Packing, given: TableF
     stored,
     sameWeights,
     askAgain,
-    truncatedAt: given.truncate === true ? model.context_length : null,
+    truncatedAt: given.truncate === true ? context : null,
   });
 }

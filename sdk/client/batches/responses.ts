@@ -24,7 +24,14 @@ export interface ResponseBody {
 /** A line of an output file or an error file. A request that never ran has no `response`. */
 export interface ResponseLine {
   readonly custom_id: string;
-  readonly response: { readonly body: ResponseBody; readonly model_fingerprint?: string; readonly model_weights?: string } | null;
+  readonly response: {
+    readonly body: ResponseBody;
+    readonly model_fingerprint?: string;
+    readonly answered_at?: number;
+    readonly model_weights?: string;
+    readonly model_name?: string;
+    readonly model_server?: { readonly device: string; readonly instance: string };
+  } | null;
   readonly error: ResponseBody['error'];
 }
 

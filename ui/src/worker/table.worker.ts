@@ -2,9 +2,9 @@ import '../app/no-eval.ts';
 
 import { expose } from 'comlink';
 
-import { GridError } from '#runtime/errors.ts';
+import { GridError, messageOf } from '#runtime/errors.ts';
 import { planTable, type TableFlags } from '#sdk/client/batches/plan-table.ts';
-import type { TableHost } from '#sdk/client/batches/table-run.ts';
+import type { TableHost } from '#sdk/client/batches/table-plan.ts';
 import { Packing } from '#sdk/client/pack/packing.ts';
 
 import { createGridHttp } from '../live/grid-http.ts';
@@ -34,6 +34,7 @@ async function follow<T>(poll: () => Promise<T>, isOver: (state: T) => boolean):
     } catch (error) {
       const code = error instanceof GridProblem ? error.problem.code : error instanceof GridError ? error.code : '';
       // The model API has the codes in lower case.
+      if (code === 'not_found') throw new GridError('NOT_FOUND', messageOf(error));
       if (!isTransient({ code: code.toUpperCase() })) throw error;
       pause = RETRY_MS;
     }

@@ -48,6 +48,19 @@ describe.each(['stored answers', 'the grid’s batches', 'both'])('after a finis
     expect(grid.batches).toHaveLength(2);
   });
 
+  it('gives the table while no machine offers the model, and says what other rows need', async () => {
+    const { grid, stored, sameWeights } = await afterRun();
+    grid.server.isOffline = true;
+    if (source === 'stored answers') grid.batches.length = 0;
+    const files = grid.files.length;
+    expect(await sameWeights()).toBe(tableOf('old'));
+    const offline = 'No machine offers the model m now, and the table needs';
+    await expect(grid.run({ 't.csv': 'text\nx\nz\n' }, {}, 'csv', stored)).rejects.toThrow(`${offline} 1 answer`);
+    await expect(grid.run(FILES, AGAIN, 'csv', stored)).rejects.toThrow(`${offline} 2 answers`);
+    await expect(grid.run(FILES, { model: 'other' }, 'csv', stored)).rejects.toThrow('does not exist');
+    expect(grid.files).toHaveLength(files);
+  });
+
   it('does not ask about other rows', async () => {
     const { grid, stored } = await afterRun();
     expect((await grid.run({ 't.csv': 'text\nz\n' }, {}, 'csv', stored)).failures).toEqual([]);
@@ -184,11 +197,81 @@ it.each([
 ])('a run during which the server reports the weights %j has %d failed rows', async (reported, failed) => {
   const grid = unidentifiedGrid();
   grid.reply = (body) => {
-    grid.weights = reported[promptOf(body) === 'x' ? 0 : 1];
+    grid.server.signs = { model_weights: reported[promptOf(body) === 'x' ? 0 : 1] };
     return said('text');
   };
   const run = await grid.plan(FILES, {});
   await run.start();
   await run.finish();
   expect([run.failures().length, run.optionToContinue]).toEqual([failed, failed ? '--ask-again' : '--same-weights']);
+});
+
+/** Its server answers `x` with "old" and the first signs, and from then on with "new" and the second. */
+function changingGrid(before: object, after: object) {
+  const grid = unidentifiedGrid();
+  grid.reply = () => {
+    grid.server.signs = grid.sent.length === 1 ? before : after;
+    return said(grid.sent.length === 1 ? 'old' : 'new');
+  };
+  return grid;
+}
+
+describe.each(['model_weights', 'model_name'])('a table does not mix the answers of two values of %s', (field) => {
+  const replaced = () => changingGrid({ [field]: 'one' }, { [field]: 'two' });
+
+  it('during a run, and the next run sends only the older rows', async () => {
+    const grid = replaced();
+    const { stored, failures } = await grid.run(FILES, SAME);
+    expect(failures).toMatchObject([{ where: 'line 2', reason: expect.stringContaining('changed during the run') }]);
+    expect((await grid.run(FILES, SAME, 'csv', stored)).text).toBe(tableOf('new'));
+    expect(grid.sent.map(promptOf)).toEqual(['x', 'y', 'x']);
+  });
+
+  it('in a batch that has ended without a client', async () => {
+    const grid = replaced();
+    await (await grid.plan(FILES, {})).start();
+    await grid.api.batch('0');
+    expect((await grid.run(FILES, SAME)).text).toBe(tableOf('new'));
+  });
+
+  it('between stored answers and new rows, also after a trial', async () => {
+    const grid = replaced();
+    const { stored } = await grid.run(FILES, { limit: 1 });
+    grid.files.fill('');
+    const trial = await grid.plan({ 't.csv': 'text\ny\nx\n' }, { ...SAME, limit: 1 }, undefined, stored);
+    await trial.start();
+    await trial.finish();
+    expect((await grid.run(FILES, SAME, 'csv', trial.storedWithOthers)).text).toBe(tableOf('new'));
+    grid.files.fill('');
+    expect((await grid.run(FILES, SAME, 'csv', stored)).failures).toMatchObject([{ where: 'line 2' }]);
+  });
+
+  it('but ignores them if the grid provides the weights', async () => {
+    expect((await Object.assign(replaced(), { isIdentified: true }).run(FILES)).failures).toEqual([]);
+  });
+});
+
+describe('a server that restarts during a run', () => {
+  const instance = (name: string, device = 'a') => ({ model_server: { device, instance: name } });
+
+  it('gives no table if nobody can be asked, and loses no answer', async () => {
+    const grid = changingGrid(instance('0'), instance('1'));
+    await expect(grid.run(FILES)).rejects.toThrow('may have other weights');
+    expect((await grid.run(FILES, SAME)).text).toBe(tableOf('old', 'new'));
+    expect(grid.batches).toHaveLength(1);
+  });
+
+  it.each([
+    [true, 'old'],
+    [false, 'new'],
+  ])('asks once, and follows the reply %s', async (keeps, first) => {
+    const grid = changingGrid(instance('0'), instance('1'));
+    grid.user.keeps = keeps;
+    expect((await grid.run(FILES)).text).toBe(tableOf(first, 'new'));
+    expect(grid.user.questions).toHaveLength(1);
+  });
+
+  it('is not confused with a second machine', async () => {
+    expect((await changingGrid(instance('0'), instance('1', 'b')).run(FILES)).failures).toEqual([]);
+  });
 });

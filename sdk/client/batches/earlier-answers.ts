@@ -1,0 +1,101 @@
+import { nullIfNotFound } from '#runtime/errors.ts';
+
+import type { Batch } from '../api/models.ts';
+import { hasEnded } from './progress.ts';
+import type { Questions } from './questions.ts';
+import { linesOfFile } from './responses.ts';
+import { asksAgain, type Requests, supersedes, type TableAnswers } from './table-answers.ts';
+import { retried, type TableHost, type TablePlan } from './table-plan.ts';
+
+/**
+ * Chooses among the answers of a table's earlier runs: those that the caller has stored, and those in the grid's batches, which are
+ * recognized by a digest in their metadata. They are read newest first.
+ */
+
+/** A running batch of an earlier run. */
+interface Joinable {
+  readonly batch: Batch;
+  /** Its requests that allow enough tokens, and are not superseded. */
+  readonly ids: readonly string[];
+  readonly size: number;
+}
+
+export interface EarlierWork {
+  /** The running batches to wait for, each with the requests that it will answer. */
+  readonly joined: readonly (readonly [Batch, ReadonlySet<string>])[];
+  /** The requests that must be sent. */
+  readonly missing: ReadonlySet<string>;
+}
+
+/** Adds the newest answer to each request to `answers`. @param listed the grid's latest batches, newest first */
+export async function readEarlier(
+  host: TableHost,
+  plan: TablePlan,
+  { requests, answers, listed }: { readonly requests: Requests; readonly answers: TableAnswers; readonly listed: readonly Batch[] },
+): Promise<EarlierWork> {
+  const { api } = host;
+  const { stored, questions } = plan;
+  /** The requests whose older answers do not count. */
+  const superseded = new Set<string>();
+  const isUsable = (id: string): boolean => !superseded.has(id);
+  const running: Joinable[] = [];
+
+  /** Returns the ids of the batch's requests. */
+  async function readRunning(batch: Batch): Promise<string[]> {
+    const all: string[] = [];
+    const ids: string[] = [];
+    const lines = linesOfFile<{ custom_id: string; body: Questions['limits'] }>(api, batch.input_file_id);
+    for await (const { custom_id: id, body } of lines) {
+      all.push(id);
+      if ((body.max_tokens ?? 0) >= (questions.limits.max_tokens ?? 0) && isUsable(id)) ids.push(id);
+    }
+    running.push({ batch, ids, size: all.length });
+    return all;
+  }
+
+  async function read(source: Batch): Promise<void> {
+    let batch = source.status === 'cancelling' ? await host.follow(() => api.batch(source.id), hasEnded) : source;
+    let ids = hasEnded(batch) ? null : await retried(host, () => readRunning(batch)).catch(nullIfNotFound);
+    // A batch that has ended since has lost its input.
+    if (ids === null && !hasEnded(batch)) batch = await retried(host, () => api.batch(source.id));
+    ids ??= await retried(host, () => answers.collect(batch, 'earlier', isUsable));
+    if (supersedes(batch)) for (const id of ids) superseded.add(id);
+  }
+
+  const isAllKept = [...stored.answers.keys()].every((id) => requests.has(id));
+  for (const source of sourcesOf(plan, listed)) {
+    if (source === 'stored') answers.addStored(stored, isUsable);
+    else if (isAllKept && stored.batches.includes(source.id)) answers.collected.add(source.id);
+    // Its files may have been deleted. The requests are then sent again.
+    else if (answers.texts.size < requests.size) await read(source).catch(nullIfNotFound);
+  }
+  answers.dropOtherWeights();
+  answers.problems.clear();
+  return join(running, new Set(requests.keys().filter((id) => !answers.texts.has(id))));
+}
+
+/** The table's batches and its stored answers, newest first. */
+function sourcesOf({ stored, metadata }: TablePlan, listed: readonly Batch[]): (Batch | 'stored')[] {
+  const { id: newest, created_at: storedAt = -1 } = stored.newest ?? {};
+  const isListed = listed.some(({ id }) => id === newest);
+  // A colleague's batch is not listed.
+  const known = listed.findIndex((batch) => (isListed ? batch.id === newest : batch.created_at <= storedAt));
+  // The input may have had another name when its rows were asked again.
+  const isRelated = (batch: Batch): boolean =>
+    batch.metadata?.['table'] === metadata.table ||
+    (stored.answers.size > 0 && asksAgain(batch) && batch.metadata?.['model'] === metadata.model);
+  const at = known < 0 ? listed.length : known;
+  return [...listed.slice(0, at).filter(isRelated), 'stored', ...listed.slice(at).filter(isRelated)];
+}
+
+/** A batch delivers only at its end, so one that mostly has other requests is not worth the wait. */
+function join(running: readonly Joinable[], missing: Set<string>): EarlierWork {
+  const joined: [Batch, Set<string>][] = [];
+  for (const { batch, ids, size } of running) {
+    const useful = ids.filter((id) => missing.has(id));
+    if (useful.length === 0 || useful.length < size / 2) continue;
+    for (const id of useful) missing.delete(id);
+    joined.push([batch, new Set(useful)]);
+  }
+  return { joined, missing };
+}

@@ -1,0 +1,57 @@
+import type { Batch, CallableModel } from '../api/models.ts';
+import type { GridApi } from '../grid-api.ts';
+import type { InputTable } from './input-table.ts';
+import type { Questions, rowFiller } from './questions.ts';
+
+/** What a table's run is given. */
+
+const SEARCHED_BATCHES = 100;
+
+/** What a caller may keep for the next run. */
+export interface StoredAnswers {
+  /** The ended batches whose answers are all among these, so that they need not be read again. */
+  readonly batches: readonly string[];
+  /** By `custom_id`. */
+  readonly answers: ReadonlyMap<string, string>;
+  /** The newest batch, of any table, that their run knew. Later batches take precedence over these answers. */
+  readonly newest?: Pick<Batch, 'id' | 'created_at'> | undefined;
+  /** What the server has reported with these answers: the digest or size in its list, and the `model` of its responses. */
+  readonly weights?: { readonly listed?: string; readonly name?: string } | undefined;
+  /** The model as their run found it. */
+  readonly model?: CallableModel | undefined;
+}
+
+export const NO_ANSWERS: StoredAnswers = { batches: [], answers: new Map() };
+
+export interface TableHost {
+  readonly api: Pick<GridApi, 'callableModel' | 'addFile' | 'openFile' | 'createBatch' | 'batches' | 'batch'>;
+  /** Repeats `poll` until `isOver`, also through an outage of the grid. */
+  readonly follow: <T>(poll: () => Promise<T>, isOver: (state: T) => boolean) => Promise<T>;
+  /** False asks about all rows again. It throws if nobody can be asked. @param answers such as "3 answers" */
+  readonly keepsAnswers: (cause: string, answers: string) => Promise<boolean>;
+  readonly onProgress: (text: string) => void;
+}
+
+export interface TablePlan {
+  readonly model: CallableModel;
+  /** No machine offers the model now, so `model` is that of an earlier run. */
+  readonly isOffline: boolean;
+  readonly questions: Questions;
+  readonly table: InputTable;
+  readonly stored: StoredAnswers;
+  /** The context at which texts are truncated, if they are. */
+  readonly truncatedAt: number | null;
+  readonly sameWeights: boolean;
+  readonly askAgain: boolean;
+  readonly fillerOf: ReturnType<typeof rowFiller>;
+  readonly metadata: { readonly table: string; readonly model: string; readonly name: string; readonly card: string };
+}
+
+export function retried<T>(host: TableHost, request: () => Promise<T>): Promise<T> {
+  return host.follow(request, () => true);
+}
+
+/** The batches among which a run finds its earlier ones, newest first. */
+export async function latestBatches({ api }: TableHost): Promise<readonly Batch[]> {
+  return (await api.batches(SEARCHED_BATCHES)).data;
+}
