@@ -71,7 +71,7 @@ export async function readEarlier(
   }
   answers.dropOtherWeights();
   answers.problems.clear();
-  return join(running, new Set(requests.keys().filter((id) => !answers.texts.has(id))));
+  return join(running, new Set([...requests.keys()].filter((id) => !answers.texts.has(id))));
 }
 
 /** The table's batches and its stored answers, newest first. */
