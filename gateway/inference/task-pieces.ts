@@ -4,6 +4,7 @@ import { estimateTokenCount } from '#actors/generation/generation-work.ts';
 import type { GenerationRef } from '#actors/generation/generation.protocol.ts';
 import { knownContext } from '#actors/model-pool/found-models.ts';
 import type { FoundModel } from '#actors/model-pool/model-pool.protocol.ts';
+import type { ServerSigns } from '#contract/inference/generation-end.ts';
 import type { ModelTask } from '#contract/inference/model-task.ts';
 import { UPSTREAM_SIZE } from '#contract/inference/models.ts';
 import type { GridError } from '#runtime/errors.ts';
@@ -15,6 +16,8 @@ import { ModelRefused, requestCancelled } from './errors.ts';
 const PIECE = { inputs: 16, tokens: 2_000 };
 const QUICK_MS = 200;
 const MAX_SCALE = 8;
+/** A task with more inputs counts as pieces even if one piece has them all, and so leaves each replica a slot for queries. */
+const MAX_QUERY_INPUTS = 4;
 
 export interface TaskWork {
   readonly task: ModelTask;
@@ -29,6 +32,7 @@ interface TaskEnd {
   promptTokens: number;
   /** The first device that has worked on the task. */
   device?: string;
+  signs?: ServerSigns | undefined;
   failure?: GridError;
 }
 
@@ -52,7 +56,7 @@ function pieceOf(task: ModelTask, from: number, to: number): ModelTask {
 
 /**
  * Runs a task, and divides the inputs of an embedding or reranking into pieces, each with a generation of its own. The next piece asks for
- * a slot when the previous one has got one. A request thus fills all free slots, but has only one place in the queue. The first failure
+ * a slot when the previous one has got one. A request thus fills the free slots, but has only one place in the queue. The first failure
  * ends all pieces.
  */
 export class TaskPieces {
@@ -100,8 +104,8 @@ export class TaskPieces {
     const scale = this.#scale;
     const to = this.#endOfPiece(from);
     const rest = this.#inputs.length - to;
-    const place: GenerationArgs['piece'] =
-      from + rest === 0 ? undefined : { isFirst: from === 0, following: Math.ceil(rest / (to - from)) };
+    const isQuery = from + rest === 0 && to <= MAX_QUERY_INPUTS;
+    const place: GenerationArgs['piece'] = isQuery ? undefined : { isFirst: from === 0, following: Math.ceil(rest / (to - from)) };
     const piece: Piece = { values: [], isDone: false };
     let startedAt: number | undefined;
     this.#undelivered.push(piece);
@@ -119,7 +123,8 @@ export class TaskPieces {
         },
         text: () => {},
         values: (values) => void piece.values.push({ ...values, from: from + values.from }),
-        ended: ({ finish, promptTokens }) => {
+        ended: ({ finish, promptTokens, signs }) => {
+          this.#end.signs ??= signs;
           this.#end.promptTokens += promptTokens;
           if (host.clock.now() - (startedAt ?? 0) < QUICK_MS) this.#scale = Math.max(this.#scale, Math.min(2 * scale, MAX_SCALE));
           piece.isDone = true;
