@@ -114,7 +114,7 @@ export class RequestScheduler {
     if (request.usesVocabulary === true) return forVocabulary(assignable);
     const expectedMs = assignable.length > 1 ? replicas.speeds.forecast(request, assignable) : undefined;
     const kept = canWait(request) ? this.#slots.reservedAgainst(request) : [];
-    if (request.piece !== undefined) kept.push(...this.#slots.reservedForQueries());
+    if (request.piece !== undefined) kept.push(...this.#slots.reservedForQueries(request));
     const free = bestFor(request.prompt ?? [], assignable, kept, expectedMs);
     // A kept slot must not count as given up, or its key would preempt another.
     if (free === undefined && assignable.some(({ device }) => kept.includes(device))) return 'waits';

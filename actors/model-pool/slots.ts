@@ -133,10 +133,10 @@ export class Slots {
 
   /**
    * The devices that must take no further piece of a large task. An engine serves its slots in turn, so pieces that start together also
-   * end together, and a query that found no slot would wait for all of them.
+   * end together, and a query that found no slot would wait for all of them. A request of normal priority does not wait for a batch's pieces.
    */
-  reservedForQueries(): string[] {
-    const pieces = Map.groupBy(this.active.values(), ({ device, isPiece }) => isPiece && device);
+  reservedForQueries(request: Acquirer): string[] {
+    const pieces = Map.groupBy(this.active.values(), (one) => one.isPiece === true && (canWait(request) || !one.canWait) && one.device);
     const isFull = ({ device, capacity }: ReplicaEntry): boolean => (pieces.get(device)?.length ?? 0) >= Math.max(1, capacity - 1);
     return this.#args.replicas.assignable.filter(isFull).map(({ device }) => device);
   }

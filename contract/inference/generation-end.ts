@@ -62,9 +62,7 @@ const UsedTokens = Count.max(0x8000_0000);
 export const ServerSigns = z.strictObject({
   /** The digest or the size in its list of models. */
   weights: z.string().max(200).optional(),
-  /** The `model` of its answer. */
-  model: z.string().max(200).optional(),
-  /** Changes with its `system_fingerprint`, and when it restarts. The weights may then be the same or not. */
+  /** Changes with the `model` and the `system_fingerprint` of its answers, and when it restarts. The weights may then be the same or not. */
   instance: z.string().max(200).optional(),
 });
 export type ServerSigns = z.infer<typeof ServerSigns>;

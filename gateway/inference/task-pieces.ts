@@ -16,7 +16,7 @@ import { ModelRefused, requestCancelled } from './errors.ts';
 const PIECE = { inputs: 16, tokens: 2_000 };
 const QUICK_MS = 200;
 const MAX_SCALE = 8;
-/** A task with more inputs counts as pieces even if one piece has them all, and so leaves each replica a slot for queries. */
+/** An embedding with more inputs counts as pieces even if one piece has them all, and so leaves each replica a slot for queries. */
 const MAX_QUERY_INPUTS = 4;
 
 export interface TaskWork {
@@ -104,7 +104,7 @@ export class TaskPieces {
     const scale = this.#scale;
     const to = this.#endOfPiece(from);
     const rest = this.#inputs.length - to;
-    const isQuery = from + rest === 0 && to <= MAX_QUERY_INPUTS;
+    const isQuery = from + rest === 0 && (to <= MAX_QUERY_INPUTS || this.#work.task.kind === 'rerank');
     const place: GenerationArgs['piece'] = isQuery ? undefined : { isFirst: from === 0, following: Math.ceil(rest / (to - from)) };
     const piece: Piece = { values: [], isDone: false };
     let startedAt: number | undefined;

@@ -22,7 +22,7 @@ import { listed } from './pack/amounts.ts';
 import { reviewCommand } from './pack/command-review.ts';
 import { packEnvironment } from './pack/environment/pack-environment.ts';
 import type { Captured } from './pack/environment/packed-environment.ts';
-import { withRealParent } from './pack/find-inputs.ts';
+import { withRealParent, withRealPatterns } from './pack/find-inputs.ts';
 import { type LeftOut, reportedLeftOut } from './pack/left-out.ts';
 import { packBundles } from './pack/pack-bundles.ts';
 import { packModules } from './pack/pack-module.ts';
@@ -234,7 +234,11 @@ interface Context {
 }
 
 async function packWork(given: JobFile, { folder, id, idOf, overrides, options, warnings }: Context): Promise<PackedJob> {
-  const job = overrides.cache === true && given.run !== undefined ? { ...given, cache: given.cache ?? true } : given;
+  const job = {
+    ...given,
+    ...(overrides.cache === true && given.run !== undefined && { cache: given.cache ?? true }),
+    ...(given.exclude && { exclude: withRealPatterns(realpathSync(folder), given.exclude) }),
+  };
   const outFolders = (options.outFolders ?? []).map(withRealParent);
   const packing = new Packing(realpathSync(folder), { ...options, outFolders, exclude: job.exclude });
   try {

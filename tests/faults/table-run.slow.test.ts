@@ -199,10 +199,7 @@ it('a model that is changed during a run gives no mixed table', async () => {
   expect(JSON.parse((await corpgrid(...COMMAND, '--json')).stdout)).toMatchObject({ reused: 0, sent: 2, failed: 0 });
 });
 
-it.each([
-  ['model', 'line 2: the model or its settings were changed'],
-  ['system_fingerprint', 'may have other weights'],
-])('an upstream whose answers change their %s gives no mixed table', async (field, message) => {
+it.each(['model', 'system_fingerprint'])('an upstream whose answers change their %s gives no mixed table', async (field) => {
   const upstream = await echoUpstream((prompt) => prompt === 'late');
   const grid = await startTestGrid();
   await grid.startAgent('a', { more: ['--upstream', upstream.url] });
@@ -213,7 +210,7 @@ it.each([
   await waitUntil('one row is answered', async () => (await grid.client.batches(1)).data[0]?.request_counts.completed === 1);
   Object.assign(upstream.names, { [field]: 'two' });
   upstream.release();
-  expect(await run).toMatchObject({ code: 1, stderr: expect.stringContaining(message) });
+  expect(await run).toMatchObject({ code: 1, stderr: expect.stringContaining('may have other weights') });
   expect(await corpgrid(...COMMAND, '--same-weights')).toMatchObject({ code: 0 });
 });
 

@@ -1,11 +1,12 @@
 import { type AnswerNames, type HttpClient, ServedError } from '../http-engine/http-client.ts';
+import type { PingedServer } from '../http-engine/long-silence.ts';
 import type { WatchedWork } from '../http-engine/stall-watch.ts';
 import { listedWeights } from './upstream-models.ts';
 import type { UpstreamTraits } from './upstream-traits.ts';
 
 /** Observes which weights have answered a request of a batch, as far as the server shows it. */
 
-export interface ObservedServer {
+export interface ObservedServer extends Pick<PingedServer, 'host'> {
   /** For its `/v1`. */
   readonly http: HttpClient;
   readonly root: HttpClient;
@@ -13,6 +14,10 @@ export interface ObservedServer {
   /** Counts the signs that the server has stopped. It outlives the offers of the server's models. */
   readonly outages?: { count: number } | undefined;
 }
+
+/** A batch's next request starts within this time, and takes the list that the previous one has read at its end. */
+const FRESH_MS = 250;
+const LISTED = new WeakMap<ObservedServer, { readonly weights: string | undefined; readonly at: number }>();
 
 /** Nothing listens at the server's address. */
 export function isRefused(error: unknown): boolean {
@@ -29,13 +34,18 @@ export async function withSigns<Work extends WatchedWork, T>(
   const { outages = { count: 0 } } = server;
   const { kind } = traits;
   // The agent's list is some seconds old.
-  const weightsNow = async () => (traits.weights !== undefined || traits.isRouted ? listedWeights(server, kind, work.signal) : undefined);
+  async function weightsNow(): Promise<string | undefined> {
+    const weights = traits.weights !== undefined || traits.isRouted ? await listedWeights(server, kind, work.signal) : undefined;
+    LISTED.set(server, { weights, at: server.host.clock.now() });
+    return weights;
+  }
   const seen: { model?: string | undefined; fingerprint?: string | undefined } = {};
   function onAnswer({ model, system_fingerprint: fingerprint }: AnswerNames): void {
     seen.model ||= model;
     seen.fingerprint ||= fingerprint;
   }
-  const before = await weightsNow();
+  const last = LISTED.get(server);
+  const before = last !== undefined && server.host.clock.now() - last.at < FRESH_MS ? last.weights : await weightsNow();
   const result = await run({ ...work, onAnswer }).catch((error: unknown) => {
     // A local server may listen again at once. The connections to a hosted API also break for other reasons.
     const isBroken = error instanceof ServedError && error.cause instanceof TypeError;
@@ -45,8 +55,8 @@ export async function withSigns<Work extends WatchedWork, T>(
   const weights = (await weightsNow()) ?? before;
   if (weights !== (before ?? weights)) throw new ServedError('UPSTREAM', 'the model was replaced during the request');
   // Ollama's digest is a hash of the weights, so its restart casts no doubt on them.
-  const instance =
-    kind === 'ollama' && traits.weights !== undefined ? undefined : `${outages.count} ${seen.fingerprint ?? ''}`.slice(0, 200);
-  work.onSigns?.({ weights, model: seen.model?.slice(-200) || undefined, instance });
+  const isHashed = kind === 'ollama' && traits.weights !== undefined;
+  const instance = `${outages.count} ${seen.fingerprint?.slice(0, 80) ?? ''} ${seen.model?.slice(-100) ?? ''}`;
+  work.onSigns?.({ weights, instance: isHashed ? undefined : instance });
   return result;
 }

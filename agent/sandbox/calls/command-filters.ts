@@ -146,7 +146,7 @@ function ofMainCommand({ isWatched, isChecked, exactCores, cores = 1 }: TreeOpti
     handled('affinity', { sched_getaffinity: [204, 123] }, Math.ceil(cores)),
     handled('ignore', { sched_setaffinity: [203, 122] }),
   ];
-  const alarms = isChecked === true ? [handled('alarm', { alarm: [37, null], setitimer: [38, 103] })] : [];
+  const alarms = isChecked === true ? [handled('alarm', { alarm: [37, null] }), handled('alarm', { setitimer: [38, 103] }, 1)] : [];
   return [...(isWatched === true ? [...PATHS, signalHandlers(), ...INTERRUPTS, ...alarms] : []), ...(exactCores === true ? affinity : [])];
 }
 

@@ -15,7 +15,12 @@ my ($look_at, $idle_looks, $has_waited);
 my $stuck_at;
 # The tasks that have set an alarm, which /proc does not show.
 my %has_alarm;
-$HANDLERS{alarm} = sub { $has_alarm{ $_[0] } = 1 if $input_terminal; return };
+$HANDLERS{alarm} = sub {
+  my ($pid, $is_timer, $first, $value) = @_;
+  return if !$input_terminal || $is_timer && $first;
+  $has_alarm{$pid} = $is_timer ? $value && read_memory($pid, $value + 16, 16) =~ /[^\0]/ : $first & 0xffffffff;
+  return;
+};
 # How many ends of file the command has got.
 my $reads;
 

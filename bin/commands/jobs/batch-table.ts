@@ -89,11 +89,12 @@ async function saveAnswers(file: string | null, { answers, ...head }: StoredAnsw
   if (file !== null) await saveFile(file, blocks(), '--table', readers);
 }
 
-async function keepsAnswers(cause: string, answers: string): Promise<boolean> {
+async function keepsAnswers(cause: string, answers: string, { askAgain }: TableOptions): Promise<boolean> {
   if (canAsk()) note(`${cause}.`);
   const isKept = canAsk() ? await confirm(`Keep its ${answers}? Otherwise all rows are asked again.`, null) : null;
   if (isKept !== null) return isKept;
-  throw new GridError('CONFLICT', cause, { fix: `add --same-weights to keep its ${answers}, or --ask-again to ask about all rows again` });
+  const keeping = askAgain === true ? 'replace --ask-again with --same-weights' : 'add --same-weights';
+  throw new GridError('CONFLICT', cause, { fix: `${keeping} to keep its ${answers}, or use --ask-again to ask about all rows again` });
 }
 
 export async function runOnTable(options: TableOptions): Promise<void> {
@@ -121,7 +122,7 @@ export async function runOnTable(options: TableOptions): Promise<void> {
         onProgress: (text) => progress.update(text),
         keepsAnswers(cause, answers) {
           progress.end();
-          return keepsAnswers(cause, answers);
+          return keepsAnswers(cause, answers, options);
         },
       };
       const planned = await planTable(host, packing, options, stored);

@@ -70,7 +70,6 @@ export async function readEarlier(
     else if (answers.texts.size < requests.size) await read(source).catch(nullIfNotFound);
   }
   answers.dropOtherWeights();
-  answers.problems.clear();
   return join(running, new Set([...requests.keys()].filter((id) => !answers.texts.has(id))));
 }
 

@@ -29,7 +29,6 @@ export interface ResponseLine {
     readonly model_fingerprint?: string;
     readonly answered_at?: number;
     readonly model_weights?: string;
-    readonly model_name?: string;
     readonly model_server?: { readonly device: string; readonly instance: string };
   } | null;
   readonly error: ResponseBody['error'];

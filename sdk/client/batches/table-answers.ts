@@ -10,8 +10,8 @@ export type Problem = Omit<Failure, 'where'>;
 /** The first row and the question of each `custom_id`. */
 export type Requests = ReadonlyMap<string, readonly [row: number, question: Question]>;
 
-/** What a server has reported about its weights. An absent field agrees with any value. */
-type Weights = NonNullable<StoredAnswers['weights']>;
+/** What a server has reported about its weights. Undefined agrees with any value. */
+type Weights = StoredAnswers['weights'];
 
 const CHANGED = { reason: 'the model or its settings were changed during the run' };
 
@@ -19,9 +19,7 @@ export const asksAgain = ({ metadata }: Batch): boolean => metadata?.['ask_again
 /** Whether the older answers to the batch's requests no longer count, even where it fails. */
 export const supersedes = (batch: Batch): boolean => asksAgain(batch) && batch.status !== 'cancelled';
 
-export function differ(one: Weights, other: Weights = {}): boolean {
-  return (['listed', 'name'] as const).some((key) => one[key] !== undefined && other[key] !== undefined && one[key] !== other[key]);
-}
+export const differ = (one: Weights, other: Weights): boolean => (one ?? other) !== (other ?? one);
 
 /** The answers to a table's requests. The first that is added for a request stays. */
 export class TableAnswers {
@@ -31,8 +29,8 @@ export class TableAnswers {
   /** The ended batches that need not be read again. */
   readonly collected = new Set<string>();
   /** Those of the newest answer. */
-  weights: Weights = {};
-  /** A server has restarted or changed its `system_fingerprint` between two answers of this run. */
+  weights: Weights;
+  /** A server has restarted, or changed its `model` or `system_fingerprint`, between two answers of this run. */
   hasServerChanged = false;
   readonly #api: Pick<GridApi, 'openFile'>;
   readonly #plan: TablePlan;
@@ -40,6 +38,8 @@ export class TableAnswers {
   readonly #weightsOf = new Map<string, Weights>();
   /** By device. */
   readonly #instances = new Map<string, string>();
+  /** When the newest answer of this run with known weights was given. Neither batches nor their lines end in their order. */
+  #newestAt = 0;
 
   constructor(api: Pick<GridApi, 'openFile'>, plan: TablePlan, requests: Requests) {
     this.#api = api;
@@ -47,10 +47,10 @@ export class TableAnswers {
     this.#requests = requests;
   }
 
-  addStored({ answers, weights = {} }: StoredAnswers, isUsable: (id: string) => boolean): void {
+  addStored({ answers, weights }: StoredAnswers, isUsable: (id: string) => boolean): void {
     const usable = [...answers].filter(([id]) => this.#requests.has(id) && !this.texts.has(id) && isUsable(id));
     for (const [id, text] of usable) this.#add(id, text, weights);
-    if (usable.length > 0) this.weights = { ...weights, ...this.weights };
+    if (usable.length > 0) this.weights ??= weights;
   }
 
   /**
@@ -61,8 +61,7 @@ export class TableAnswers {
   async collect(batch: Batch, age: 'earlier' | 'this run', isUsable: (id: string) => boolean): Promise<string[]> {
     const { model, questions } = this.#plan;
     const ids: string[] = [];
-    const newer = age === 'earlier' ? this.weights : {};
-    let latest = 0;
+    let latest = age === 'this run' ? this.#newestAt : this.weights === undefined ? 0 : Infinity;
     for await (const { custom_id: id, response } of linesOfFile<ResponseLine>(this.#api, batch.output_file_id)) {
       ids.push(id);
       const [, question] = this.#requests.get(id) ?? [];
@@ -73,14 +72,12 @@ export class TableAnswers {
         this.problems.set(id, answer);
         continue;
       }
-      const { model_weights: listed, model_name: name, model_server: server } = (!model.weights_identified && response) || {};
-      const weights = { ...(listed && { listed }), ...(name && { name }) };
+      const { model_weights: weights, model_server: server, answered_at: at = 0 } = (!model.weights_identified && response) || {};
       this.#add(id, answer, weights);
-      // The lines of a batch do not end in their order.
-      const at = response?.answered_at ?? 0;
-      this.weights = at >= latest ? { ...this.weights, ...weights, ...newer } : { ...weights, ...this.weights };
-      latest = Math.max(latest, at);
-      if (age === 'earlier' || server === undefined) continue;
+      if (weights !== undefined && at >= latest) [this.weights, latest] = [weights, at];
+      if (age === 'earlier') continue;
+      this.#newestAt = latest;
+      if (server === undefined) continue;
       this.hasServerChanged ||= (this.#instances.get(server.device) ?? server.instance) !== server.instance;
       this.#instances.set(server.device, server.instance);
     }
@@ -94,15 +91,17 @@ export class TableAnswers {
     return ids;
   }
 
-  /** Turns the answers of other weights than the newest into problems. Returns whether there were any. */
-  dropOtherWeights(): boolean {
+  /** Turns the answers of other weights than the newest into problems. */
+  dropOtherWeights(): void {
     const others = [...this.texts.keys()].filter((id) => differ(this.weights, this.#weightsOf.get(id)));
     for (const id of others) {
       this.texts.delete(id);
       this.problems.set(id, CHANGED);
     }
-    if (others.length > 0) this.collected.clear();
-    return others.length > 0;
+    if (others.length === 0) return;
+    this.collected.clear();
+    // The new weights explain a restart.
+    this.hasServerChanged = false;
   }
 
   #add(id: string, text: string, weights: Weights): void {

@@ -15,8 +15,8 @@ export interface StoredAnswers {
   readonly answers: ReadonlyMap<string, string>;
   /** The newest batch, of any table, that their run knew. Later batches take precedence over these answers. */
   readonly newest?: Pick<Batch, 'id' | 'created_at'> | undefined;
-  /** What the server has reported with these answers: the digest or size in its list, and the `model` of its responses. */
-  readonly weights?: { readonly listed?: string; readonly name?: string } | undefined;
+  /** The digest or size that the server has listed with these answers. */
+  readonly weights?: string | undefined;
   /** The model as their run found it. */
   readonly model?: CallableModel | undefined;
 }

@@ -42,7 +42,7 @@ export class TableRun {
   /** The requests that this run takes from each batch that it has joined. */
   readonly #joined = new Map<string, ReadonlySet<string>>();
   #answers: TableAnswers;
-  #hasMixedWeights = false;
+  #reused: readonly string[] = [];
   #newest: Batch | undefined;
   #askingAgain: 'no' | 'sending' | 'sent' = 'no';
 
@@ -73,7 +73,7 @@ export class TableRun {
   get optionToContinue(): '--same-weights' | '--ask-again' | undefined {
     // Requests that were never sent, or whose batch was given up, would get their earlier answers back.
     const isGivenUp = this.batches.some((batch) => asksAgain(batch) && ['failed', 'cancelled'].includes(batch.status));
-    if (this.#askingAgain === 'sending' || isGivenUp || this.#hasMixedWeights) return '--ask-again';
+    if (this.#askingAgain === 'sending' || isGivenUp) return '--ask-again';
     return this.#plan.model.weights_identified ? undefined : '--same-weights';
   }
 
@@ -84,30 +84,38 @@ export class TableRun {
     const listed = await retried(this.#host, () => latestBatches(this.#host));
     this.#newest = listed[0];
     const { joined, missing } = await readEarlier(this.#host, this.#plan, { requests: this.#requests, answers: this.#answers, listed });
-    this.#checkOnline(missing);
     const earlier = this.#requests.size - missing.size;
+    if (earlier === 0) this.#checkOnline();
     if (earlier > 0 && !model.weights_identified && !sameWeights) {
       const cause = `The grid cannot tell whether ${model.id} still has the weights of an earlier run`;
       if (!(await this.#host.keepsAnswers(cause, counted(earlier, 'answer')))) return this.#askAgain();
     }
-    this.counts.reused = this.#answers.texts.size;
+    this.#reused = [...this.#answers.texts.keys()];
+    this.counts.reused = this.#reused.length;
     this.batches = joined.map(([batch]) => batch);
     for (const [{ id }, ids] of joined) this.#joined.set(id, ids);
-    await this.#send(missing);
+    const { problems } = this.#answers;
+    if (this.#plan.isOffline) for (const id of missing) problems.set(id, problems.get(id) ?? { reason: 'no machine offers the model now' });
+    else {
+      problems.clear();
+      await this.#send(missing);
+    }
   }
 
   async #askAgain(): Promise<void> {
     const all = new Set(this.#requests.keys());
-    this.#checkOnline(all);
+    this.#checkOnline();
     this.#answers = new TableAnswers(this.#host.api, this.#plan, this.#requests);
     this.batches = [];
+    this.#reused = [];
     this.counts.reused = 0;
     this.#askingAgain = 'sending';
     await this.#send(all);
     this.#askingAgain = 'sent';
   }
 
-  #checkOnline({ size }: ReadonlySet<string>): void {
+  #checkOnline(): void {
+    const { size } = this.#requests;
     if (!this.#plan.isOffline || size === 0) return;
     throw new GridError(
       'NOT_FOUND',
@@ -141,10 +149,11 @@ export class TableRun {
     await follow(poll, (isOver) => isOver);
     for (const batch of this.batches)
       await retried(this.#host, () => this.#answers.collect(batch, 'this run', (id) => this.#joined.get(batch.id)?.has(id) ?? true));
-    this.#hasMixedWeights = this.#answers.dropOtherWeights();
+    this.#answers.dropOtherWeights();
+    this.counts.reused = this.#reused.filter((id) => this.#answers.texts.has(id)).length;
     const { model, sameWeights } = this.#plan;
-    if (!this.#answers.hasServerChanged || this.#hasMixedWeights || sameWeights) return;
-    const cause = `A server of ${model.id} restarted or changed its system_fingerprint during the run, and may have other weights since`;
+    if (!this.#answers.hasServerChanged || sameWeights) return;
+    const cause = `A server of ${model.id} restarted, or changed its model name or system_fingerprint, during the run, and may have other weights since`;
     if (await this.#host.keepsAnswers(cause, counted(this.#answers.texts.size, 'answer'))) return;
     await this.#askAgain();
     await this.finish();
@@ -164,7 +173,7 @@ export class TableRun {
     // The next run finds this run's answers in their batches.
     if (differ(weights, stored.weights)) return stored;
     const others = [...stored.answers].filter(([id]) => !this.#requests.has(id));
-    return { ...stored, answers: new Map([...others, ...texts]), weights: { ...stored.weights, ...weights }, model };
+    return { ...stored, answers: new Map([...others, ...texts]), weights: weights ?? stored.weights, model };
   }
 
   /** One for each row that lacks an answer. */

@@ -6,7 +6,7 @@ import { ifPossible } from '#runtime/errors.ts';
 import { literalStartOf } from '#runtime/files/glob.ts';
 import { parentsOf } from '#runtime/files/relative-path.ts';
 
-import { excludedBy } from '../pack/excluded.ts';
+import { excludedBy, excludedOutsideBy } from '../pack/excluded.ts';
 import { pathBelow, withRealParent } from '../pack/find-inputs.ts';
 import { isFolder } from '../pack/walk-files.ts';
 
@@ -18,7 +18,7 @@ export class ExcludedPaths {
   readonly #workdir: string;
   readonly #isEmpty: boolean;
   readonly #matches: (name: string) => boolean;
-  readonly #matchesOutside: (name: string) => boolean;
+  readonly #matchesOutside: ((name: string) => boolean) | undefined;
   /** By the real path at which they end. */
   readonly #links = new Map<string, Set<string>>();
 
@@ -26,7 +26,7 @@ export class ExcludedPaths {
     this.#workdir = workdir;
     this.#isEmpty = patterns.length === 0;
     this.#matches = excludedBy(patterns);
-    this.#matchesOutside = excludedBy(patterns.filter((pattern) => pattern.startsWith('../')));
+    this.#matchesOutside = excludedOutsideBy(patterns);
     for (const pattern of patterns) this.addLinksTo(path.join(workdir, literalStartOf(pattern)));
   }
 
@@ -38,7 +38,8 @@ export class ExcludedPaths {
   addLinksTo(location: string): void {
     for (let step = location; !this.#isEmpty && step !== path.dirname(step); step = path.dirname(step)) {
       const end = ifPossible(() => lstatSync(step).isSymbolicLink() && realpathSync(step));
-      if (!end || pathBelow(this.#workdir, end) !== null || isSystemPath(end)) continue;
+      // The program of an excluded environment is a link to the system's.
+      if (!end || pathBelow(this.#workdir, end) !== null || (isSystemPath(end) && this.has(step))) continue;
       this.#links.set(end, (this.#links.get(end) ?? new Set<string>()).add(withRealParent(step)));
     }
   }
@@ -50,7 +51,7 @@ export class ExcludedPaths {
   #hasAlias(location: string, suffix: string, links: number): boolean {
     const name = pathBelow(this.#workdir, location);
     if (name !== null) return name !== '' && this.#matches(name + suffix);
-    if (this.#matchesOutside(path.relative(this.#workdir, location).replaceAll(path.sep, '/') + suffix)) return true;
+    if (this.#matchesOutside?.(path.relative(this.#workdir, location).replaceAll(path.sep, '/') + suffix)) return true;
     const ends = links === 0 ? [] : parentsOf(`${location.replaceAll(path.sep, '/')}/`).map((each) => path.normalize(each));
     return ends.some((end) =>
       [...(this.#links.get(end) ?? [])].some((link) => this.#hasAlias(link + location.slice(end.length), suffix, links - 1)),

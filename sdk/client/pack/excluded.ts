@@ -11,3 +11,12 @@ export function excludedBy(patterns: readonly string[] = []): (name: string) => 
   const rules = ignore({ ignorecase: false, allowRelativePaths: true }).add(lines);
   return (name) => name !== '' && rules.ignores(name);
 }
+
+/** The same test for a path that starts with `../`. A wildcard must not match `..`, so a pattern counts only if it goes up as far. */
+export function excludedOutsideBy(patterns: readonly string[] = []): ((name: string) => boolean) | undefined {
+  const upOf = (text: string): string => /^(\.\.\/)*/.exec(text)?.[0] ?? '';
+  const groups = Map.groupBy(patterns, upOf);
+  groups.delete('');
+  const tests = new Map(Array.from(groups, ([up, own]) => [up, excludedBy(own)]));
+  return tests.size === 0 ? undefined : (name) => tests.get(upOf(name))?.(name) === true;
+}

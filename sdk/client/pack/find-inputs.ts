@@ -42,6 +42,16 @@ function aliasesOf(location: string, real: string): string[] {
   return aliases;
 }
 
+/** Adds each pattern that passes through a link of the project again, with the real path. `root` has no links. */
+export function withRealPatterns(root: string, patterns: readonly string[]): string[] {
+  return patterns.flatMap((pattern) => {
+    const [, negation = '', named = ''] = /^(!?)(?:\.?\/)?((?:[^/*?[\\]+\/)+)(?=.)/.exec(pattern) ?? [];
+    const real = ifPossible(() => pathBelow(root, realpathSync(path.join(root, named))));
+    const rest = pattern.slice(pattern.indexOf(named) + named.length);
+    return typeof real !== 'string' || prefixOf(real) === named ? pattern : [pattern, `${negation}/${escapeGlob(prefixOf(real))}${rest}`];
+  });
+}
+
 /** A link must not send what `exclude` hides, and a job cannot do without its inputs. @throws GridError BAD_SPEC */
 export function refuseExcludedTargets(packing: Packing, files: Iterable<Pick<FoundFile, 'path' | 'location'>>): void {
   if (!packing.options.exclude?.length) return;

@@ -10,7 +10,7 @@ import { Spool } from '#runtime/files/spool.ts';
 
 import type { CaptureHost } from '../capture/capture-host.ts';
 import type { FlagLabels } from '../run-flags/flag-labels.ts';
-import { excludedBy } from './excluded.ts';
+import { excludedBy, excludedOutsideBy } from './excluded.ts';
 import { type LeftOut, unreadableReason } from './left-out.ts';
 import { hashedObject, type PackedObject } from './packed-object.ts';
 import type { TimeOrder } from './time-order.ts';
@@ -126,8 +126,7 @@ export class Packing {
     this.folder = folder;
     this.options = options;
     this.#isExcluded = excludedBy(options.exclude);
-    const outer = options.exclude?.filter((pattern) => pattern.startsWith('../')) ?? [];
-    this.#isExcludedOutside = outer.length === 0 ? undefined : excludedBy(outer);
+    this.#isExcludedOutside = excludedOutsideBy(options.exclude);
   }
 
   /** Whether `exclude` matches a path in a shard, or the local path of an input from elsewhere. The name of a folder ends with `/`. */

@@ -177,7 +177,6 @@ export class LineRunner {
           model_fingerprint: status === 200 && fingerprints.size > 0 ? [...fingerprints].join() : undefined,
           answered_at: signs && host.clock.now(),
           model_weights: signs?.weights,
-          model_name: signs?.model,
           model_server: signs?.instance && { device, instance: signs.instance },
         },
         error: null,

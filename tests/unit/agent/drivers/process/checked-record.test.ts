@@ -145,6 +145,8 @@ for (const kind of KINDS)
       ['exec 3< /dev/tty; test -t 3', []],
       ['! setsid -w sh -c "exec < /dev/tty"', []],
       [`perl -e '$SIG{ALRM} = sub { exit }; alarm 2; <STDIN>'`, []],
+      [`python3 -c 'import os, signal; signal.signal(14, lambda *_: os._exit(0)); signal.setitimer(0, 1.6); input()'`, []],
+      [`perl -e 'alarm 60; alarm 0; <STDIN>'`, ['']],
       ['bash -c "read -n 1"', ['']],
       ['bash -c "trap true EXIT; read line < /dev/tty; true"', ['']],
       [`python3 -c 'import select, sys; select.select([0], [], []); sys.stdin.read()'`, ['']],

@@ -48,7 +48,7 @@ it('takes a refused connection for a restart, but not an error of the server', a
   const outages = { count: 0 };
   const embed = embedder((await scriptedHttp(replies)).url, {}, outages);
   const first = await embed();
-  expect(first?.model).toBe('m-1');
+  expect(first?.instance).toContain('m-1');
   const working = replies['/v1/embeddings'];
   replies['/v1/embeddings'] = json({}, 503);
   await expect(embed()).rejects.toThrow('503');

@@ -55,7 +55,9 @@ describe.each(['stored answers', 'the grid’s batches', 'both'])('after a finis
     const files = grid.files.length;
     expect(await sameWeights()).toBe(tableOf('old'));
     const offline = 'No machine offers the model m now, and the table needs';
-    await expect(grid.run({ 't.csv': 'text\nx\nz\n' }, {}, 'csv', stored)).rejects.toThrow(`${offline} 1 answer`);
+    const { failures, text } = await grid.run({ 't.csv': 'text\nx\nz\n' }, SAME, 'csv', stored);
+    expect([failures, text]).toEqual([[{ where: 'line 3', reason: 'no machine offers the model now' }], expect.stringContaining('x,old')]);
+    await expect(grid.run({ 't.csv': 'text\nz\n' }, {}, 'csv', stored)).rejects.toThrow(`${offline} 1 answer`);
     await expect(grid.run(FILES, AGAIN, 'csv', stored)).rejects.toThrow(`${offline} 2 answers`);
     await expect(grid.run(FILES, { model: 'other' }, 'csv', stored)).rejects.toThrow('does not exist');
     expect(grid.files).toHaveLength(files);
@@ -203,7 +205,7 @@ it.each([
   const run = await grid.plan(FILES, {});
   await run.start();
   await run.finish();
-  expect([run.failures().length, run.optionToContinue]).toEqual([failed, failed ? '--ask-again' : '--same-weights']);
+  expect([run.failures().length, run.optionToContinue]).toEqual([failed, '--same-weights']);
 });
 
 /** Its server answers `x` with "old" and the first signs, and from then on with "new" and the second. */
@@ -216,8 +218,8 @@ function changingGrid(before: object, after: object) {
   return grid;
 }
 
-describe.each(['model_weights', 'model_name'])('a table does not mix the answers of two values of %s', (field) => {
-  const replaced = () => changingGrid({ [field]: 'one' }, { [field]: 'two' });
+describe('a table does not mix the answers of two listed digests', () => {
+  const replaced = () => changingGrid({ model_weights: 'one' }, { model_weights: 'two' });
 
   it('during a run, and the next run sends only the older rows', async () => {
     const grid = replaced();

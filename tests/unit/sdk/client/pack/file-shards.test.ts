@@ -112,6 +112,12 @@ describe('one shard for each file', () => {
     expect(await inputsOf(await packIn(folder, { ...each('in/*'), exclude: ['in/b'] }))).toEqual([['in/a', 'a']]);
   });
 
+  it.each(['latest/private', './latest/pr*'])('leaves out what %s names through a link of the project', async (pattern) => {
+    const folder = await folderWith({ 'store/v2/private': 'private', 'store/v2/open': 'open' });
+    symlinkSync('store/v2', path.join(folder, 'latest'));
+    expect(await inputsOf(await packIn(folder, { ...each('store/v2/*'), exclude: [pattern] }))).toEqual([['store/v2/open', 'open']]);
+  });
+
   it.each(['data/private', 'private', 'data'])('sends nothing of the excluded %s behind a linked folder', async (pattern) => {
     const folder = await folderWith({ 'sel/a': 'a' });
     symlinkSync(await folderWith({ 'private/x': 'private' }), path.join(folder, 'data'));

@@ -1,0 +1,23 @@
+import { symlinkSync } from 'node:fs';
+import path from 'node:path';
+
+import { expect, it } from 'vitest';
+
+import { ExcludedPaths } from '#sdk/client/capture/excluded-paths.ts';
+import { folderWith } from '#tests/support/packed-jobs.ts';
+
+it.each([
+  ['../*', '/home/ana/other/a.json', true],
+  ['../*', '/usr/bin/env', false],
+  ['../**/*.json', '/usr/lib/a.json', false],
+  ['*.json', '/usr/lib/a.json', false],
+])('the pattern %s and the path %s', (pattern, location, expected) => {
+  expect(new ExcludedPaths('/home/ana/project', [pattern]).has(location)).toBe(expected);
+});
+
+it('applies behind a link into a system folder, but an excluded link does not hide that folder', async () => {
+  const folder = await folderWith({ a: '' });
+  symlinkSync('/usr/share', path.join(folder, 'data'));
+  const has = (pattern: string) => new ExcludedPaths(folder, [pattern]).has('/usr/share/private');
+  expect([has('data/private'), has('data')]).toEqual([true, false]);
+});
