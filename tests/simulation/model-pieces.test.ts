@@ -130,6 +130,17 @@ describe('an embedding request', () => {
     }));
 });
 
+it('a reranking of one piece is a query', () =>
+  withSystem(async (stage) => {
+    const { rerank, finish, inputs } = await scene(stage, { replicas: 1 });
+    const large = rerank(Array<string>(400).fill('0.1'));
+    await stage.host.advance(100);
+    const before = inputs();
+    await finish(rerank(Array<string>(5).fill('0.1')));
+    expect(inputs() - before).toBeLessThanOrEqual(5 * SEQUENCES + 1);
+    await finish(large);
+  }));
+
 it('a reranking uses both replicas, and returns the best of all pieces', () =>
   withSystem(async (stage) => {
     const { rerank, finish, replicas } = await scene(stage, { replicas: 2 });
