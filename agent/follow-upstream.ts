@@ -45,7 +45,7 @@ export async function followUpstream(
   let isCancelled = false;
   let stopped = newStop();
   let unreached = 0;
-  const outages = { count: 0 };
+  const outages = { lastAt: 0 };
 
   function offerOf({ id, ...traits }: ListedModel): OfferedUpstream {
     log.info({ model: id, url, server: traits.kind, contextSize: traits.contextSize }, 'offering a model of an upstream server');
@@ -108,7 +108,7 @@ export async function followUpstream(
   function failed(error: unknown): void {
     if (listed !== null) log.warn({ url, reason: messageOf(error) }, 'the upstream does not list its models; the agent waits for it');
     listed = null;
-    if (isRefused(error)) outages.count += 1;
+    if (isRefused(error)) outages.lastAt = host.clock.wall();
     // A server that only answers late may be busy with the grid's requests.
     const isUnreached = error instanceof ServedError && error.cause instanceof TypeError;
     unreached = isUnreached ? unreached + 1 : 0;

@@ -126,7 +126,7 @@ export function resultsLines(
       : `  ${counted(unverified, 'file')} in ${UNVERIFIED_FOLDER}/: the machines of the quorum wrote different files`,
     deleted === undefined || wasApplied
       ? []
-      : `  the job deleted ${counted(deleted, 'input')}, which shards.json lists; \`${CLI} results ${shortId(id)} --apply\` deletes them here too`,
+      : `  the job deleted ${counted(deleted, 'input')}, which shards.json lists; \`${CLI} results ${shortId(id)} --apply\` deletes those in your project too`,
     movedLines(results),
   ].flat();
 }

@@ -62,8 +62,16 @@ const UsedTokens = Count.max(0x8000_0000);
 export const ServerSigns = z.strictObject({
   /** The digest or the size in its list of models. */
   weights: z.string().max(200).optional(),
-  /** Changes with the `model` and the `system_fingerprint` of its answers, and when it restarts. The weights may then be the same or not. */
-  instance: z.string().max(200).optional(),
+  /** After a change of these names, or a stop, the weights may be the same or not. */
+  instance: z
+    .strictObject({
+      /** The `system_fingerprint` and the `model` of its answer. */
+      names: z.string().max(200),
+      /** By the agent's wall clock, in ms: this answer, and the last stop that the agent's process has noticed, or 0. */
+      seenAt: z.number(),
+      stoppedAt: z.number(),
+    })
+    .optional(),
 });
 export type ServerSigns = z.infer<typeof ServerSigns>;
 

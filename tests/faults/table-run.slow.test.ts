@@ -211,7 +211,7 @@ it.each(['model', 'system_fingerprint'])('an upstream whose answers change their
   Object.assign(upstream.names, { [field]: 'two' });
   upstream.release();
   expect(await run).toMatchObject({ code: 1, stderr: expect.stringContaining('may have other weights') });
-  expect(await corpgrid(...COMMAND, '--same-weights')).toMatchObject({ code: 0 });
+  expect(await corpgrid(...COMMAND, '--mixed-weights')).toMatchObject({ code: 0 });
 });
 
 it('an answer under earlier settings does not get the fingerprint of the later ones', async () => {

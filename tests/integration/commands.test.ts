@@ -205,7 +205,7 @@ it.runIf(process.platform === 'linux')('deletes and replaces no file whose new p
   const { status, stderr } = spawnSync('env', args, { cwd: folder, env, encoding: 'utf8', timeout: 120_000 });
   expect([status, stderr]).toEqual([1, expect.stringContaining('archive/a.txt was not applied: EACCES: permission denied. Correct')]);
   expect(await readFiles(folder), stderr).toMatchObject(files);
-  expect(stderr).not.toContain('deletes them here too');
+  expect(stderr).not.toContain('deletes those in your project');
 });
 
 it('keeps a copied or renamed folder private, and applies the change of a folder’s mode', async () => {

@@ -11,8 +11,8 @@ export interface ObservedServer extends Pick<PingedServer, 'host'> {
   readonly http: HttpClient;
   readonly root: HttpClient;
   readonly model: string | undefined;
-  /** Counts the signs that the server has stopped. It outlives the offers of the server's models. */
-  readonly outages?: { count: number } | undefined;
+  /** When the agent last saw that the server had stopped, by the wall clock. It outlives the offers of the server's models. */
+  readonly outages?: { lastAt: number } | undefined;
 }
 
 /** A batch's next request starts within this time, and takes the list that the previous one has read at its end. */
@@ -31,7 +31,7 @@ export async function withSigns<Work extends WatchedWork, T>(
   work: Work,
   run: (work: Work) => Promise<T>,
 ): Promise<T> {
-  const { outages = { count: 0 } } = server;
+  const { outages = { lastAt: 0 } } = server;
   const { kind } = traits;
   // The agent's list is some seconds old.
   async function weightsNow(): Promise<string | undefined> {
@@ -49,14 +49,14 @@ export async function withSigns<Work extends WatchedWork, T>(
   const result = await run({ ...work, onAnswer }).catch((error: unknown) => {
     // A local server may listen again at once. The connections to a hosted API also break for other reasons.
     const isBroken = error instanceof ServedError && error.cause instanceof TypeError;
-    if (isRefused(error) || (isBroken && kind !== 'other')) outages.count += 1;
+    if (isRefused(error) || (isBroken && kind !== 'other')) outages.lastAt = server.host.clock.wall();
     throw error;
   });
   const weights = (await weightsNow()) ?? before;
   if (weights !== (before ?? weights)) throw new ServedError('UPSTREAM', 'the model was replaced during the request');
   // Ollama's digest is a hash of the weights, so its restart casts no doubt on them.
   const isHashed = kind === 'ollama' && traits.weights !== undefined;
-  const instance = `${outages.count} ${seen.fingerprint?.slice(0, 80) ?? ''} ${seen.model?.slice(-100) ?? ''}`;
-  work.onSigns?.({ weights, instance: isHashed ? undefined : instance });
+  const names = `${seen.fingerprint?.slice(0, 80) ?? ''} ${seen.model?.slice(-100) ?? ''}`;
+  work.onSigns?.({ weights, instance: isHashed ? undefined : { names, seenAt: server.host.clock.wall(), stoppedAt: outages.lastAt } });
   return result;
 }

@@ -89,11 +89,11 @@ async function saveAnswers(file: string | null, { answers, ...head }: StoredAnsw
   if (file !== null) await saveFile(file, blocks(), '--table', readers);
 }
 
-async function keepsAnswers(cause: string, answers: string, { askAgain }: TableOptions): Promise<boolean> {
+async function keepsAnswers(cause: string, answers: string, option: string, { askAgain }: TableOptions): Promise<boolean> {
   if (canAsk()) note(`${cause}.`);
   const isKept = canAsk() ? await confirm(`Keep its ${answers}? Otherwise all rows are asked again.`, null) : null;
   if (isKept !== null) return isKept;
-  const keeping = askAgain === true ? 'replace --ask-again with --same-weights' : 'add --same-weights';
+  const keeping = askAgain === true ? `replace --ask-again with ${option}` : `add ${option}`;
   throw new GridError('CONFLICT', cause, { fix: `${keeping} to keep its ${answers}, or use --ask-again to ask about all rows again` });
 }
 
@@ -120,9 +120,9 @@ export async function runOnTable(options: TableOptions): Promise<void> {
         api,
         follow: (poll, isOver) => follow(poll, isOver, listener, { signal }),
         onProgress: (text) => progress.update(text),
-        keepsAnswers(cause, answers) {
+        keepsAnswers(cause, answers, option) {
           progress.end();
-          return keepsAnswers(cause, answers, options);
+          return keepsAnswers(cause, answers, option, options);
         },
       };
       const planned = await planTable(host, packing, options, stored);
@@ -156,9 +156,9 @@ export async function runOnTable(options: TableOptions): Promise<void> {
 }
 
 /** How the user continues this run, also without a terminal. */
-function repetition({ optionToContinue: needed }: TableRun, { askAgain, sameWeights }: TableOptions): string {
+function repetition({ optionToContinue: needed }: TableRun, { askAgain, sameWeights, mixedWeights }: TableOptions): string {
   const given = askAgain === true ? '--ask-again' : sameWeights === true ? '--same-weights' : undefined;
-  if (needed === given) return 'repeat this command';
+  if (needed === given || (needed === '--same-weights' && given === undefined && mixedWeights === true)) return 'repeat this command';
   if (needed === undefined) return `repeat this command without ${given}`;
   return `repeat this command with ${needed}${given === undefined ? '' : ` instead of ${given}`}`;
 }

@@ -18,19 +18,31 @@ export interface TableFlags extends TableSource, Omit<QuestionFlags, 'prompt'> {
   readonly limit?: number | undefined;
   /** Keeps earlier answers without a question, although the grid cannot identify the model's weights. */
   readonly sameWeights?: boolean | undefined;
+  /** Also keeps the answers of a run during which a server restarted, or changed its names. */
+  readonly mixedWeights?: boolean | undefined;
   /** Discards the earlier answers of these rows, also for later runs. */
   readonly askAgain?: boolean | undefined;
 }
 
 /** An upstream's model leaves the grid's list with its machine. Its answers remain, and an earlier run has what is needed to find them. */
-async function findModel(host: TableHost, id: string, stored: StoredAnswers): Promise<{ model: CallableModel; isOffline: boolean }> {
+async function findModel(
+  host: TableHost,
+  id: string,
+  stored: StoredAnswers,
+  tableOf: (model: CallableModel) => string,
+): Promise<{ model: CallableModel; isOffline: boolean }> {
   try {
     return { model: await host.api.callableModel(id), isOffline: false };
   } catch (error) {
     nullIfNotFound(error);
-    const card = (await latestBatches(host)).find(({ metadata }) => metadata?.['model'] === id && 'card' in metadata)?.metadata?.['card'];
-    const known = card === undefined ? stored.model : { ...(JSON.parse(card) as CallableModel), id };
-    if (known?.id !== id) throw error;
+    const cards = (await latestBatches(host)).flatMap(({ metadata }) => {
+      const card = metadata?.['model'] === id ? metadata['card'] : undefined;
+      return card === undefined ? [] : { model: { ...(JSON.parse(card) as CallableModel), id }, table: metadata?.['table'] };
+    });
+    // Another table may have used other settings of the model since.
+    const own = cards.find(({ model, table }) => table === tableOf(model))?.model;
+    const known = [own, stored.model, cards[0]?.model].find((model) => model?.id === id);
+    if (known === undefined) throw error;
     return { model: { ...known, weights_identified: false }, isOffline: true };
   }
 }
@@ -41,21 +53,21 @@ async function findModel(host: TableHost, id: string, stored: StoredAnswers): Pr
  * @throws GridError
  */
 export async function planTable(host: TableHost, packing: Packing, given: TableFlags, stored = NO_ANSWERS): Promise<TableRun> {
-  const { csv, jsonl, each, schema, limit, sameWeights = false, askAgain = false } = given;
+  const { csv, jsonl, each, schema, limit, sameWeights = false, mixedWeights = false, askAgain = false } = given;
   if (sameWeights && askAgain) throw badFlag('--ask-again', 'it discards the answers that --same-weights keeps', 'give only one of them');
   if ([csv, jsonl, each].filter((source) => source !== undefined).length !== 1)
     throw badFlag('--model', 'a model needs exactly one source of rows', 'give --csv FILE, --jsonl FILE or --each PATTERN');
   const flags = { ...given, prompt: given.prompt ?? (each === undefined ? '' : '{text}') };
-  const { model, isOffline } = await findModel(host, given.model, stored);
+  const tableOf = ({ fingerprint }: CallableModel): string => digestOf(fingerprint, flags.prompt, csv ?? jsonl ?? each?.[0]);
+  const { model, isOffline } = await findModel(host, given.model, stored, tableOf);
   const schemaText = schema && (await readWhole(await sourceOf(packing, schema, '--schema'))).lines.join('');
   const questions = questionsOf(model, flags, schemaText);
   const table = await readInputTable(packing, given, placeholdersOf(flags));
   const places = table.rows.map(({ where }) => where);
   const name = csv ?? jsonl ?? listed(places, 1);
   const { kind, fingerprint, context_length: context } = model;
-  const digest = digestOf(fingerprint, flags.prompt, csv ?? jsonl ?? each?.[0]);
   const metadata = {
-    table: digest,
+    table: tableOf(model),
     model: model.id,
     name: name.slice(0, 200),
     card: JSON.stringify({ kind, fingerprint, context_length: context }),
@@ -69,7 +81,8 @@ export async function planTable(host: TableHost, packing: Packing, given: TableF
     fillerOf,
     metadata,
     stored,
-    sameWeights,
+    sameWeights: sameWeights || mixedWeights,
+    mixedWeights,
     askAgain,
     truncatedAt: given.truncate === true ? context : null,
   });

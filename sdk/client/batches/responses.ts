@@ -29,7 +29,7 @@ export interface ResponseLine {
     readonly model_fingerprint?: string;
     readonly answered_at?: number;
     readonly model_weights?: string;
-    readonly model_server?: { readonly device: string; readonly instance: string };
+    readonly model_server?: { readonly device: string; readonly names: string; readonly seen_at: number; readonly stopped_at: number };
   } | null;
   readonly error: ResponseBody['error'];
 }

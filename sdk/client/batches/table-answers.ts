@@ -13,6 +13,8 @@ export type Requests = ReadonlyMap<string, readonly [row: number, question: Ques
 /** What a server has reported about its weights. Undefined agrees with any value. */
 type Weights = StoredAnswers['weights'];
 
+type Server = NonNullable<NonNullable<ResponseLine['response']>['model_server']>;
+
 const CHANGED = { reason: 'the model or its settings were changed during the run' };
 
 export const asksAgain = ({ metadata }: Batch): boolean => metadata?.['ask_again'] === 'true';
@@ -30,14 +32,14 @@ export class TableAnswers {
   readonly collected = new Set<string>();
   /** Those of the newest answer. */
   weights: Weights;
-  /** A server has restarted, or changed its `model` or `system_fingerprint`, between two answers of this run. */
+  /** A server has restarted, or changed its `model` or `system_fingerprint`, between two answers of one run. */
   hasServerChanged = false;
   readonly #api: Pick<GridApi, 'openFile'>;
   readonly #plan: TablePlan;
   readonly #requests: Requests;
   readonly #weightsOf = new Map<string, Weights>();
-  /** By device. */
-  readonly #instances = new Map<string, string>();
+  /** By run and device, with the first `seen_at` and the last `stopped_at`. */
+  readonly #servers = new Map<string, Server>();
   /** When the newest answer of this run with known weights was given. Neither batches nor their lines end in their order. */
   #newestAt = 0;
 
@@ -75,11 +77,8 @@ export class TableAnswers {
       const { model_weights: weights, model_server: server, answered_at: at = 0 } = (!model.weights_identified && response) || {};
       this.#add(id, answer, weights);
       if (weights !== undefined && at >= latest) [this.weights, latest] = [weights, at];
-      if (age === 'earlier') continue;
-      this.#newestAt = latest;
-      if (server === undefined) continue;
-      this.hasServerChanged ||= (this.#instances.get(server.device) ?? server.instance) !== server.instance;
-      this.#instances.set(server.device, server.instance);
+      if (age === 'this run') this.#newestAt = latest;
+      if (server !== undefined) this.#observe(`${age === 'earlier' ? batch.id : age} ${server.device}`, server);
     }
     for await (const line of linesOfFile<ResponseLine>(this.#api, batch.error_file_id)) {
       ids.push(line.custom_id);
@@ -102,6 +101,13 @@ export class TableAnswers {
     this.collected.clear();
     // The new weights explain a restart.
     this.hasServerChanged = false;
+  }
+
+  #observe(key: string, server: Server): void {
+    const known = this.#servers.get(key) ?? server;
+    const both = { ...known, seen_at: Math.min(known.seen_at, server.seen_at), stopped_at: Math.max(known.stopped_at, server.stopped_at) };
+    this.#servers.set(key, both);
+    this.hasServerChanged ||= known.names !== server.names || both.seen_at < both.stopped_at;
   }
 
   #add(id: string, text: string, weights: Weights): void {

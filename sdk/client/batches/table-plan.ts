@@ -28,7 +28,7 @@ export interface TableHost {
   /** Repeats `poll` until `isOver`, also through an outage of the grid. */
   readonly follow: <T>(poll: () => Promise<T>, isOver: (state: T) => boolean) => Promise<T>;
   /** False asks about all rows again. It throws if nobody can be asked. @param answers such as "3 answers" */
-  readonly keepsAnswers: (cause: string, answers: string) => Promise<boolean>;
+  readonly keepsAnswers: (cause: string, answers: string, option: '--same-weights' | '--mixed-weights') => Promise<boolean>;
   readonly onProgress: (text: string) => void;
 }
 
@@ -42,6 +42,7 @@ export interface TablePlan {
   /** The context at which texts are truncated, if they are. */
   readonly truncatedAt: number | null;
   readonly sameWeights: boolean;
+  readonly mixedWeights: boolean;
   readonly askAgain: boolean;
   readonly fillerOf: ReturnType<typeof rowFiller>;
   readonly metadata: { readonly table: string; readonly model: string; readonly name: string; readonly card: string };

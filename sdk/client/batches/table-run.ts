@@ -86,10 +86,7 @@ export class TableRun {
     const { joined, missing } = await readEarlier(this.#host, this.#plan, { requests: this.#requests, answers: this.#answers, listed });
     const earlier = this.#requests.size - missing.size;
     if (earlier === 0) this.#checkOnline();
-    if (earlier > 0 && !model.weights_identified && !sameWeights) {
-      const cause = `The grid cannot tell whether ${model.id} still has the weights of an earlier run`;
-      if (!(await this.#host.keepsAnswers(cause, counted(earlier, 'answer')))) return this.#askAgain();
-    }
+    if (!(await this.#keepsAnswers(model.weights_identified || sameWeights ? 0 : earlier))) return this.#askAgain();
     this.#reused = [...this.#answers.texts.keys()];
     this.counts.reused = this.#reused.length;
     this.batches = joined.map(([batch]) => batch);
@@ -100,6 +97,19 @@ export class TableRun {
       problems.clear();
       await this.#send(missing);
     }
+  }
+
+  /** Asks if a server has changed, or else about this number of an earlier run's answers. */
+  async #keepsAnswers(earlier: number): Promise<boolean> {
+    const { model, mixedWeights } = this.#plan;
+    const { hasServerChanged, texts } = this.#answers;
+    this.#answers.hasServerChanged = false;
+    if (hasServerChanged && !mixedWeights) {
+      const cause = `A server of ${model.id} restarted, or changed its model name or system_fingerprint, during the run, and may have other weights since`;
+      return this.#host.keepsAnswers(cause, counted(texts.size, 'answer'), '--mixed-weights');
+    }
+    const cause = `The grid cannot tell whether ${model.id} still has the weights of an earlier run`;
+    return earlier === 0 || this.#host.keepsAnswers(cause, counted(earlier, 'answer'), '--same-weights');
   }
 
   async #askAgain(): Promise<void> {
@@ -151,10 +161,7 @@ export class TableRun {
       await retried(this.#host, () => this.#answers.collect(batch, 'this run', (id) => this.#joined.get(batch.id)?.has(id) ?? true));
     this.#answers.dropOtherWeights();
     this.counts.reused = this.#reused.filter((id) => this.#answers.texts.has(id)).length;
-    const { model, sameWeights } = this.#plan;
-    if (!this.#answers.hasServerChanged || sameWeights) return;
-    const cause = `A server of ${model.id} restarted, or changed its model name or system_fingerprint, during the run, and may have other weights since`;
-    if (await this.#host.keepsAnswers(cause, counted(this.#answers.texts.size, 'answer'))) return;
+    if (await this.#keepsAnswers(0)) return;
     await this.#askAgain();
     await this.finish();
   }

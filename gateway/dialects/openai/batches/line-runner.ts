@@ -177,7 +177,12 @@ export class LineRunner {
           model_fingerprint: status === 200 && fingerprints.size > 0 ? [...fingerprints].join() : undefined,
           answered_at: signs && host.clock.now(),
           model_weights: signs?.weights,
-          model_server: signs?.instance && { device, instance: signs.instance },
+          model_server: signs?.instance && {
+            device,
+            names: signs.instance.names,
+            seen_at: signs.instance.seenAt,
+            stopped_at: signs.instance.stoppedAt,
+          },
         },
         error: null,
       };

@@ -13,7 +13,7 @@ const OLLAMA = { kind: 'ollama', weights: 'at the last poll' } as const;
 const tags = (digest: string): Reply => json({ models: [{ name: 'm', size: 1, digest }] });
 
 /** Returns a function that embeds a text, and resolves with the signs. */
-function embedder(url: string, traits: Partial<UpstreamTraits>, outages = { count: 0 }) {
+function embedder(url: string, traits: Partial<UpstreamTraits>, outages = { lastAt: 0 }) {
   const clients = { root: createHttpClient(url, undefined), http: createHttpClient(`${url}/v1`, undefined) };
   const server = { ...clients, host: realHost(), ping: async () => {}, onStall() {}, model: 'm', outages };
   const { compute } = upstreamRequests(server, { ...UNKNOWN_TRAITS, ...traits });
@@ -45,15 +45,15 @@ it('fails a request during which the model is replaced', async () => {
 
 it('takes a refused connection for a restart, but not an error of the server', async () => {
   const replies = { '/v1/embeddings': json({ ...VECTOR, model: 'm-1' }) };
-  const outages = { count: 0 };
+  const outages = { lastAt: 0 };
   const embed = embedder((await scriptedHttp(replies)).url, {}, outages);
   const first = await embed();
-  expect(first?.instance).toContain('m-1');
+  expect(first?.instance).toMatchObject({ names: ' m-1', stoppedAt: 0 });
   const working = replies['/v1/embeddings'];
   replies['/v1/embeddings'] = json({}, 503);
   await expect(embed()).rejects.toThrow('503');
   replies['/v1/embeddings'] = working;
-  expect(await embed()).toEqual(first);
+  expect((await embed())?.instance?.stoppedAt).toBe(0);
   await expect(embedder(`http://127.0.0.1:${await freePort()}`, {}, outages)()).rejects.toThrow('cannot be reached');
-  expect((await embed())?.instance).not.toBe(first?.instance);
+  expect((await embed())?.instance?.stoppedAt).toBeGreaterThanOrEqual(first?.instance?.seenAt ?? Infinity);
 });

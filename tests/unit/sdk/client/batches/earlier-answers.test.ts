@@ -254,12 +254,24 @@ describe('a table does not mix the answers of two listed digests', () => {
 });
 
 describe('a server that restarts during a run', () => {
-  const instance = (name: string, device = 'a') => ({ model_server: { device, instance: name } });
+  const instance = (names: string, device = 'a') => ({ model_server: { device, names, seen_at: 1, stopped_at: 0 } });
+  const seen = (at: number, stopped: number) => ({ model_server: { device: 'a', names: '', seen_at: at, stopped_at: stopped } });
+
+  it('is reported also for a batch that has ended without a client', async () => {
+    const grid = changingGrid(seen(10, 0), seen(30, 20));
+    await (await grid.plan(FILES, {})).start();
+    await grid.api.batch('0');
+    await expect(grid.run(FILES, SAME)).rejects.toThrow('may have other weights');
+  });
+
+  it('is not confused with an agent that has restarted, and forgotten an earlier stop', async () => {
+    expect((await changingGrid(seen(10, 5), seen(30, 0)).run(FILES)).failures).toEqual([]);
+  });
 
   it('gives no table if nobody can be asked, and loses no answer', async () => {
     const grid = changingGrid(instance('0'), instance('1'));
     await expect(grid.run(FILES)).rejects.toThrow('may have other weights');
-    expect((await grid.run(FILES, SAME)).text).toBe(tableOf('old', 'new'));
+    expect((await grid.run(FILES, { mixedWeights: true })).text).toBe(tableOf('old', 'new'));
     expect(grid.batches).toHaveLength(1);
   });
 
