@@ -248,6 +248,8 @@ export interface CommandChecks {
   readonly project: string;
   /** The shard's own file or folder, or ''. */
   readonly ownPath: string;
+  /** As in `CaptureIndex`. */
+  readonly attributes: readonly (readonly [path: string, size: number, modifiedMs: number])[];
   /** As in `Capture`. */
   readonly hasUnsentInput: boolean;
   readonly inputType: '' | 'pipe' | 'file' | 'terminal';

@@ -61,6 +61,18 @@ it.for(['mv {file} done/', 'cp -r {file} done/; rm -r {file}'])(
   },
 );
 
+it('a command may look at a secret without reading it', async () => {
+  const { shell } = await home({ 'project/.gitignore': '.env', 'project/.env': 'DB_PASSWORD=made-up-hunter2\n' });
+  const looks = `stat -c "%s %Y %F" .env; test -s .env -a -r .env && perl -le "print -s q(.env)"; find . -name .env -size +0`;
+  const run = await shell(`corpgrid run -- sh -c '${looks}'`);
+  expect(run, run.stderr).toMatchObject({ code: 0, stdout: (await shell(looks)).stdout, warnings: [], trials: 0 });
+  for (const reads of ['test -s .env && . ./.env', 'tar cf all.tar .env', 'chmod 600 .env', 'mv .env other'])
+    expect(await shell(`corpgrid run -- sh -c '${reads}; true'`), reads).toMatchObject({
+      code: 1,
+      miss: expect.stringContaining('withheld'),
+    });
+});
+
 it('needs two trials for an ignored folder of each sample', async () => {
   const files = Object.fromEntries(Array.from({ length: 12 }, (_, n) => [`project/data/s${n}/${n}.fq`, `${n}\n`]));
   const { shell } = await home({ ...files, 'project/.gitignore': 'data' });

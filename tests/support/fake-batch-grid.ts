@@ -21,7 +21,7 @@ export function fakeGrid(reply: (body: Body) => object = (body) => said(promptOf
   const batches: Batch[] = [];
   const grid = { fingerprint: 'one', context: 256, isIdentified: true, losesResponse: false, reply, files, batches, sent: [] as Body[] };
   /** `signs` are added to each response. */
-  const server = { isOffline: false, signs: {} };
+  const server = { isOffline: false, signs: {}, listed: undefined as string | undefined };
   /** Without a reply, a question fails the run. */
   const user = { keeps: undefined as boolean | undefined, questions: [] as string[] };
   const store = (lines: object[]): string | null =>
@@ -29,7 +29,14 @@ export function fakeGrid(reply: (body: Body) => object = (body) => said(promptOf
   const api: TableHost['api'] = {
     async callableModel(id) {
       if (server.isOffline) throw new GridError('NOT_FOUND', `The model '${id}' does not exist`);
-      return { id, kind, fingerprint: grid.fingerprint, context_length: grid.context, weights_identified: grid.isIdentified };
+      return {
+        id,
+        kind,
+        fingerprint: grid.fingerprint,
+        context_length: grid.context,
+        weights_identified: grid.isIdentified,
+        listed_weights: server.listed,
+      };
     },
     addFile: async (form) => ({ id: String(files.push(await (form.get('file') as Blob).text()) - 1) }),
     openFile: async (id) => new Response(files[Number(id)]),

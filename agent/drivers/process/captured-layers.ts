@@ -38,6 +38,7 @@ export interface CapturedRoot {
   readonly links: Layer;
   /** The working directory itself, if it has a time. */
   readonly workFolder: readonly WorkEntry[];
+  readonly attributes: NonNullable<CaptureIndex['attributes']>;
   /** Present if the command is checked. */
   readonly known: Readonly<Record<'complete' | 'importable' | 'absent', ReadonlySet<string>>> | undefined;
 }
@@ -133,6 +134,7 @@ function planRoot(given: Layer, work: readonly Layer[], view: Capture, isWatched
       workdir,
     ),
     workFolder: view.scope !== undefined && time === undefined ? [] : [{ kind: 'folder', path: '.', mode: 0o755, time }],
+    attributes: index?.attributes ?? [],
     known:
       index && isWatched
         ? { complete: new Set(index.complete), importable: new Set(index.importable), absent: new Set(index.absent) }

@@ -29,8 +29,9 @@ export function listOf(fields: readonly Field[]): Field[] {
 /** The arguments of `start_checks` in checks.pl. */
 export function checkFields(checks: CommandChecks | undefined): Field[] {
   if (checks === undefined) return [];
-  const { usesSystem, home, project, ownPath, hasUnsentInput, inputType, inputBytes, hasTerminal } = checks;
-  return [usesSystem ? SYSTEM_PATH.source : '', home, project, ownPath, Number(hasUnsentInput), inputType, inputBytes, Number(hasTerminal)];
+  const { usesSystem, home, project, ownPath, attributes, hasUnsentInput, inputType, inputBytes, hasTerminal } = checks;
+  const input = [Number(hasUnsentInput), inputType, inputBytes, Number(hasTerminal)];
+  return [usesSystem ? SYSTEM_PATH.source : '', home, project, ownPath, ...listOf(attributes.flat()), ...input];
 }
 
 /** `sourceOf` returns where the supervisor finds a file. */

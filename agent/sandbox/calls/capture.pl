@@ -16,6 +16,8 @@ my %FLAGS_AT = (newfstatat => 1, statx => 0, faccessat2 => 1, utimensat => 1, fc
 my ($on_use, $on_file);
 # For a shard. $system matches the system folders, unless they are captured too.
 my ($is_checked, $system);
+# By name and then by path: the size and the time of a stand-in.
+my %attributes;
 # By path: the known folders, those that the command has made, the calls that need no further look, and the uses that were passed on.
 my (%is_folder, %made, %followed, %told, $followed_bytes);
 
@@ -158,7 +160,9 @@ my %CAPTURE_HANDLERS = (
     count_check($_[0], $path);
     revise_checks($path) if @last_listed;
     my $at = $FLAGS_AT{ $CALLS[$call_number][2] };
-    return use_once($_[0], $path, 'missing', 0 + !(defined $at && ($at < 0 || $later[$at] & $AT_SYMLINK_NOFOLLOW)));
+    my $follows = 0 + !(defined $at && ($at < 0 || $later[$at] & $AT_SYMLINK_NOFOLLOW));
+    my ($is_described, $answer) = %attributes ? describe_stand_in($_[0], $path, $follows, @later) : ();
+    return $is_described ? $answer : use_once($_[0], $path, 'missing', $follows);
   },
   execute => sub {
     my ($path) = take_path(@_) or return;

@@ -92,6 +92,27 @@ sub check_file {
   return $kind ne 'unsent';
 }
 
+# Answers a call that only asks for the attributes of a stand-in, if the job has them. Returns whether it did, and a handler's answer.
+sub describe_stand_in {
+  my ($pid, $path, $follows, @later) = @_;
+  my $name = $CALLS[$call_number][2];
+  my $named = $attributes{ $path =~ s{.*/}{}sr };
+  return unless $named && $name =~ /stat(?:at|x)?\z|access|readlink|xattr/;
+  my (undef, $real) = resolve($pid, $path, $follows);
+  my ($size, $ms) = @{ $named->{$real} or return };
+  return if -s $real || (stat _)[9] != $STAND_IN_TIME;
+  return 1 unless $name =~ /stat/;
+  my $answer = "\0" x ($name eq 'statx' ? 256 : $ARCH eq 'x64' ? 144 : 128);
+  my ($address, $size_at, $blocks_at, $time_at) = $name eq 'statx' ? ($later[2], 40, 48, 112) : ($later[0], 48, 64, 88);
+  if ($name eq 'statx') { syscall $call_number, $AT_FDCWD, $real, 0, $later[1], $answer }
+  elsif ($name eq 'newfstatat') { syscall $call_number, $AT_FDCWD, $real, $answer, 0 }
+  else { syscall $call_number, $real, $answer }
+  substr $answer, $size_at, 8, pack 'q', $size;
+  substr $answer, $blocks_at, 8, pack 'q', 8 * int(($size + 4095) / 4096);
+  substr $answer, $time_at, 12, pack 'q L', ($ms - $ms % 1000) / 1000, $ms % 1000 * 1e6;
+  return write_memory($pid, $address, $answer) < 0 ? () : (1, 0);
+}
+
 # As `revise_listing` of record.pl.
 sub revise_checks {
   my ($folder, $count) = splice @last_listed;
@@ -108,13 +129,16 @@ sub set_up_checks {
 
 # Begins the checks of a command, and returns the path of its standard input.
 sub start_checks {
-  (my $input_path, my $pattern, $home, $project, $own_path, my @input_flags) = @_;
+  (my $input_path, my $pattern, $home, $project, $own_path, my @fields) = @_;
+  my @attributes = take_list(\@fields);
+  %attributes = ();
+  while (my ($path, @values) = splice @attributes, 0, 3) { $attributes{ $path =~ s{.*/}{}sr }{$path} = \@values }
   $system = $pattern && qr/$pattern/;
   forget_uses();
   forget_connections();
   %found = %unfound = %sources = %python_folders = ();
   $check_bytes = 0;
-  return start_input($input_path, @input_flags);
+  return start_input($input_path, @fields);
 }
 
 sub packages_in {

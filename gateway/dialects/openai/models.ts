@@ -16,6 +16,8 @@ export interface ModelObject {
   readonly fingerprint: string;
   /** False if the grid does not provide the weights. They may then change while the fingerprint stays the same. */
   readonly weights_identified: boolean;
+  /** The digest or size that the model's servers list now, if they agree. */
+  readonly listed_weights?: string | undefined;
   /** The tokens of prompt and completion together. Null if the model's server has not reported them. */
   readonly context_length: number | null;
   /** Null if no device has reported it, and no admin has set it. */
@@ -40,6 +42,7 @@ export function modelObject(name: string, { model, createdAt, kind, ...found }: 
     owned_by: 'corpgrid',
     fingerprint: fingerprintOf({ model, ...found }),
     weights_identified: found.hasUnidentifiedWeights !== true,
+    ...(found.variants?.weights.length === 1 && { listed_weights: found.variants.weights[0] }),
     context_length: knownContext({ model, ...found }) ?? null,
     kind: kind ?? null,
     input_modalities: kind === 'transcription' ? ['audio'] : listsImages(found) ? ['text', 'image'] : ['text'],

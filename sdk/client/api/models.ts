@@ -33,6 +33,8 @@ export interface CallableModel {
   readonly fingerprint: string;
   /** If false, the weights may change while the fingerprint stays the same. */
   readonly weights_identified: boolean;
+  /** The digest or size that the model's servers list now, if they agree. */
+  readonly listed_weights?: string | undefined;
   readonly context_length: number | null;
 }
 

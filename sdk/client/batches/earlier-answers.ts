@@ -70,7 +70,8 @@ export async function readEarlier(
     else if (answers.texts.size < requests.size) await read(source).catch(nullIfNotFound);
   }
   answers.dropOtherWeights();
-  return join(running, new Set([...requests.keys()].filter((id) => !answers.texts.has(id))));
+  // A batch may wait for its model for a day.
+  return join(plan.isOffline ? [] : running, new Set([...requests.keys()].filter((id) => !answers.texts.has(id))));
 }
 
 /** The table's batches and its stored answers, newest first. */

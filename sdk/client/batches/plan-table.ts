@@ -43,7 +43,7 @@ async function findModel(
     const own = cards.find(({ model, table }) => table === tableOf(model))?.model;
     const known = [own, stored.model, cards[0]?.model].find((model) => model?.id === id);
     if (known === undefined) throw error;
-    return { model: { ...known, weights_identified: false }, isOffline: true };
+    return { model: { ...known, weights_identified: false, listed_weights: undefined }, isOffline: true };
   }
 }
 

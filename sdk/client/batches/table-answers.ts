@@ -30,7 +30,7 @@ export class TableAnswers {
   readonly problems = new Map<string, Problem>();
   /** The ended batches that need not be read again. */
   readonly collected = new Set<string>();
-  /** Those of the newest answer. */
+  /** Those of this run's newest answer, or else those that the server lists, or else those of the newest earlier answer. */
   weights: Weights;
   /** A server has restarted, or changed its `model` or `system_fingerprint`, between two answers of one run. */
   hasServerChanged = false;
@@ -47,6 +47,7 @@ export class TableAnswers {
     this.#api = api;
     this.#plan = plan;
     this.#requests = requests;
+    this.weights = plan.model.listed_weights;
   }
 
   addStored({ answers, weights }: StoredAnswers, isUsable: (id: string) => boolean): void {

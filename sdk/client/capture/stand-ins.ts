@@ -8,9 +8,11 @@ import type { Entry } from '#runtime/files/file-entry.ts';
 import { encodeListing, MAX_FILE_SET_ENTRIES, sortEntries } from '#runtime/files/file-set.ts';
 import { linkProblem, pathProblem } from '#runtime/files/relative-path.ts';
 
+import { isSecretPath } from '../file-rules/secrets.ts';
 import type { SystemTree } from '../installed/system-tree.ts';
 import { isCapturedInAdvance } from '../pack/capture-obstacle.ts';
 import { pathBelow } from '../pack/find-inputs.ts';
+import { REASONS } from '../pack/left-out.ts';
 import { bytesObject, type PackedObject } from '../pack/packed-object.ts';
 import { folderEntry, isFolder } from '../pack/walk-files.ts';
 import { type CaptureList, listsProject, namesDownloads } from './capture-list.ts';
@@ -129,6 +131,20 @@ export function restoredLinks({ workdir, view, others }: FirstUpload, captured: 
   });
 }
 
+/** Java, `ls -l` and searches look at each entry of a folder, without reading it. */
+function attributesOfSecrets({ packing, workdir }: FirstUpload, entries: StandIns['entries']): Pick<CaptureIndex, 'attributes'> {
+  const withheld = new Set(packing.leftOut.flatMap(({ path: name, reason }) => (reason === REASONS.secret ? name : [])));
+  const attributes = [...entries].flatMap(([location, type]): NonNullable<CaptureIndex['attributes']> => {
+    const base = path.basename(location);
+    const isCandidate = type === 'file' && (withheld.size > 0 || base.startsWith('.'));
+    const name = isCandidate ? pathBelow(workdir, location) : null;
+    if (name === null || !(withheld.has(name) || (base.startsWith('.') && isSecretPath(base)))) return [];
+    const stats = ifPossible(() => lstatSync(location));
+    return stats === undefined ? [] : [[name, stats.size, Math.floor(stats.mtimeMs)]];
+  });
+  return attributes.length === 0 ? {} : { attributes: attributes.slice(0, MAX_UNLISTED_NAMES) };
+}
+
 /** The last part of the bundle of captured files. */
 export function packStandIns(
   first: FirstUpload,
@@ -142,7 +158,10 @@ export function packStandIns(
   const unsentLinks = [...entries].flatMap(([location, type]): CaptureIndex['links'] =>
     type === 'link' ? [[inShard(first, location), STAND_INS]] : [],
   );
-  const index = Buffer.from(JSON.stringify({ complete, importable, absent, links: [...restored, ...unsentLinks] } satisfies CaptureIndex));
+  const links = [...restored, ...unsentLinks];
+  const index = Buffer.from(
+    JSON.stringify({ complete, importable, absent, links, ...attributesOfSecrets(first, entries) } satisfies CaptureIndex),
+  );
   const file = (name: string, size: number, sha256: string): Entry => ({ type: 'file', path: name, size, sha256, executable: false });
   const listed = [file(CAPTURE_INDEX, index.length, sha256Of(index))];
   for (const [location, type] of entries) {

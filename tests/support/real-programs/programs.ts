@@ -235,7 +235,8 @@ const WITH_TRAPS: Readonly<Record<string, RealProgram>> = {
   },
   'Python in an active virtual environment': {
     files: { 'n.py': 'import numpy\nprint((numpy.array([200], "uint8") + numpy.int64(100))[0])\n' },
-    before: 'python3 -m venv ../analysis; ../analysis/bin/pip install --no-compile numpy==2.5.2',
+    // The last series for Debian's Python.
+    before: 'python3 -m venv ../analysis; ../analysis/bin/pip install --no-compile numpy==2.4.6',
     profile: '. ../analysis/bin/activate',
     command: 'python3 n.py',
     // NumPy 1 prints 44.

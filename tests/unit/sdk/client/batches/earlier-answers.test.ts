@@ -229,6 +229,13 @@ describe('a table does not mix the answers of two listed digests', () => {
     expect(grid.sent.map(promptOf)).toEqual(['x', 'y', 'x']);
   });
 
+  it('but asks again if the server lists another one now', async () => {
+    const grid = replaced();
+    const { stored } = await grid.run({ 't.csv': 'text\nx\n' });
+    grid.server.listed = 'two';
+    expect((await grid.run({ 't.csv': 'text\nx\n' }, SAME, 'csv', stored)).text).toContain('x,new');
+  });
+
   it('in a batch that has ended without a client', async () => {
     const grid = replaced();
     await (await grid.plan(FILES, {})).start();
