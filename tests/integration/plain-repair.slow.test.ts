@@ -73,6 +73,13 @@ it('a command may look at a secret without reading it', async () => {
     });
 });
 
+it('an empty folder beside the project counts', async () => {
+  const { shell } = await home({ 'project/a.txt': 'a' });
+  const copy = await shell("mkdir ../out ../lock; corpgrid run -- sh -c 'cp a.txt ../out/; echo done'");
+  expect([copy.code, copy.stderr]).toEqual([1, expect.stringContaining('out/a.txt outside the working directory')]);
+  expect(await shell("corpgrid run -- sh -c 'mkdir ../lock || echo busy'")).toMatchObject({ code: 0, stdout: 'busy\n' });
+});
+
 it('needs two trials for an ignored folder of each sample', async () => {
   const files = Object.fromEntries(Array.from({ length: 12 }, (_, n) => [`project/data/s${n}/${n}.fq`, `${n}\n`]));
   const { shell } = await home({ ...files, 'project/.gitignore': 'data' });

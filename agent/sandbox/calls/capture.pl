@@ -131,7 +131,7 @@ sub open_captured {
   return lend_terminal($flags) if $input_terminal && $path eq '/dev/tty' && session_of($pid) == session_of('self');
   follow_temporary($path, $flags) if index($path, '/tmp/') >= 0;
   check_creation($path) if $flags & $O_CREAT;
-  my $use = !($flags & $O_CREAT) ? 'missing' : ($flags & $O_EXCL_OR_TRUNC) == $O_TRUNC ? 'replaced' : 'created';
+  my $use = !($flags & $O_CREAT) || $path =~ m{/\z} ? 'missing' : ($flags & $O_EXCL_OR_TRUNC) == $O_TRUNC ? 'replaced' : 'created';
   my $is_new = $use eq 'created' && $flags & $O_EXCL;
   # A temporary file has a random name, and depends on no earlier one.
   $use = 'replaced' if $is_new && $system && $path =~ m{/tmp/[^/]+\z} && !in_work($path);

@@ -36,6 +36,9 @@ type Found = Difference | (typeof UNCOMPARED)[number] | undefined;
 
 const PATH_KINDS = ['missing', 'created', 'replaced', 'unsent', 'listing'];
 
+/** Programs create their folders there before they look for settings, so an empty one changes nothing. */
+const SETTINGS_FOLDER = /^\.(config|local)(\/|$)/;
+
 const differenceAt = (kind: Difference['kind'], location: string): Difference => ({ kind, location, named: location });
 
 export class ShardChecker {
@@ -208,7 +211,8 @@ export class ShardChecker {
     const isInHome = pathBelow(this.#home, location) !== null && pathBelow(this.#origin.root, location) === null;
     const target = stats.isSymbolicLink() ? this.disk.find(location)?.real : undefined;
     if (this.#secrets.hasAt(target ?? location)) return isInHome ? undefined : { kind: 'secret', location, named };
-    if (isInHome && kind === 'created' && stats.isDirectory() && this.disk.namesIn(location).length === 0) return undefined;
+    const isOfSettings = isInHome && SETTINGS_FOLDER.test(pathBelow(this.#home, location) ?? '');
+    if (isOfSettings && kind === 'created' && stats.isDirectory() && this.disk.namesIn(location).length === 0) return undefined;
     const isUnreadable = stats.isFile() && ifPossible(() => (accessSync(location, constants.R_OK), true)) === undefined;
     return { kind: isUnreadable ? 'unreadable' : 'entry', location, named };
   }
