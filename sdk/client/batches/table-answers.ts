@@ -57,7 +57,7 @@ export class TableAnswers {
   }
 
   /**
-   * Adds the answers and failures of an ended batch, and returns all its ids.
+   * Adds the answers and failures of an ended batch, and returns its ids. It skips an earlier answer of other weights than the listed ones.
    *
    * @param age an earlier batch is older than all answers so far, and one of this run is newer
    */
@@ -66,6 +66,8 @@ export class TableAnswers {
     const ids: string[] = [];
     let latest = age === 'this run' ? this.#newestAt : this.weights === undefined ? 0 : Infinity;
     for await (const { custom_id: id, response } of linesOfFile<ResponseLine>(this.#api, batch.output_file_id)) {
+      // After a return to earlier weights, their answers count again.
+      if (age === 'earlier' && differ(model.listed_weights, response?.model_weights)) continue;
       ids.push(id);
       const [, question] = this.#requests.get(id) ?? [];
       if (question === undefined || this.texts.has(id) || !isUsable(id)) continue;

@@ -236,6 +236,15 @@ describe('a table does not mix the answers of two listed digests', () => {
     expect((await grid.run({ 't.csv': 'text\nx\n' }, SAME, 'csv', stored)).text).toContain('x,new');
   });
 
+  it('and keeps its own answers after a comparison with other weights', async () => {
+    const grid = replaced();
+    const one = { 't.csv': 'text\nx\n' };
+    const { stored } = await grid.run(one);
+    await grid.run(one, AGAIN);
+    grid.server.listed = 'one';
+    expect([(await grid.run(one, SAME, 'csv', stored)).text, grid.sent.length]).toEqual([expect.stringContaining('x,old'), 2]);
+  });
+
   it('in a batch that has ended without a client', async () => {
     const grid = replaced();
     await (await grid.plan(FILES, {})).start();
