@@ -1,6 +1,7 @@
 """With max_workers=1, each call has the state of the earlier ones, or raises."""
 
 import ctypes
+import decimal
 import importlib
 import itertools
 import os
@@ -274,3 +275,18 @@ def test_a_changed_variable_does_not_cost_the_state(grid: LocalGrid, monkeypatch
             monkeypatch.setenv("PHASE", "two")
             if number == 2:
                 grid.replace_workers()
+
+
+def test_a_changed_setting_of_a_library_does_not_cost_the_state(grid: LocalGrid) -> None:
+    with decimal.localcontext() as context, corpgrid.Executor(1) as executor:
+        for number in range(1, 4):
+            context.prec = 10 * number
+            assert executor.submit(count, lambda: decimal.getcontext().prec).result() == (number, 10)
+            if number == 2:
+                grid.replace_workers()
+
+
+def test_a_worker_that_ends_when_idle_does_not_pass_for_one_that_keeps_its_state() -> None:
+    with pytest.raises(ValueError, match="max_tasks_per_child=1"):
+        corpgrid.Executor(1, uses="matlab")
+    corpgrid.Executor(1, uses="matlab", max_tasks_per_child=1).shutdown()

@@ -115,6 +115,8 @@ class Options:
             raise TypeError("max_tasks_per_child must be an integer")
         if self.max_tasks_per_child is not None and self.max_tasks_per_child < 1:
             raise ValueError("max_tasks_per_child must be >= 1")
+        if self.is_single and self.uses:
+            raise ValueError("a worker with uses ends when idle, so max_workers=1 cannot keep its state; add max_tasks_per_child=1")
         if not self.cpus > 0:
             raise ValueError("cpus must be greater than 0")
         if not isinstance(self.gpus, int) or self.gpus < 0:
@@ -149,8 +151,8 @@ class Options:
 
     @property
     def is_single(self) -> bool:
-        """Whether each call is due the state that the earlier ones have left. With `uses`, a worker ends whenever it is idle."""
-        return self.max_workers == 1 and self.max_tasks_per_child != 1 and not self.uses
+        """Whether each call is due the state that the earlier ones have left."""
+        return self.max_workers == 1 and self.max_tasks_per_child != 1
 
     @property
     def takes_default_system(self) -> bool:

@@ -211,9 +211,8 @@ class Runner:
                 if self._state is None:
                     self.start(given, lambda: load_script(function, files))
                 elif given.state != self._state:
-                    # A pool's only worker keeps its state, and the variables and arguments with which it has started.
-                    lasting = given.state._replace(variables=self._state.variables, arguments=self._state.arguments)
-                    if not (shard.turn and self._calls and lasting == self._state):
+                    # A pool's only worker keeps its state, and the settings, variables and arguments with which it has started.
+                    if not (shard.turn and self._calls and given.state.changes == self._state.changes):
                         raise script_state.Outdated
                 if self._failed_start:
                     return self._failed_start
