@@ -1,11 +1,13 @@
 """With max_workers=1, each call has the state of the earlier ones, or raises."""
 
+import contextlib
 import ctypes
 import decimal
 import importlib
 import itertools
 import os
 import shutil
+import sqlite3
 import subprocess
 import sys
 from collections.abc import Callable, Iterator
@@ -290,3 +292,47 @@ def test_a_worker_that_ends_when_idle_does_not_pass_for_one_that_keeps_its_state
     with pytest.raises(ValueError, match="max_tasks_per_child=1"):
         corpgrid.Executor(1, uses="matlab")
     corpgrid.Executor(1, uses="matlab", max_tasks_per_child=1).shutdown()
+
+
+@pytest.mark.parametrize("options", [{}, {"outputs": "out"}, {"max_workers": 2}])
+def test_a_call_deletes_and_renames_what_earlier_ones_have_delivered(options: dict[str, Any]) -> None:
+    def step(number: int) -> None:
+        os.makedirs(f"out/{number}/empty")
+        Path(f"out/{number}/weights").write_text(str(number))
+        if number:
+            os.rename(f"out/{number - 1}/weights", "out/previous")
+            shutil.rmtree(f"out/{number - 1}")
+
+    with corpgrid.Executor(**{"max_workers": 1, **options}) as executor:
+        for number in range(3):
+            executor.submit(step, number).result()
+    assert contents("out") == {"out/2": None, "out/2/empty": None, "out/2/weights": "2", "out/previous": "1"}
+
+
+def test_a_call_does_not_delete_an_output_that_the_program_has_edited() -> None:
+    with corpgrid.Executor(1) as executor:
+        executor.submit(lambda: os.mkdir("out") or Path("out/a").write_text("call")).result()
+        Path("out/a").write_text("edited")
+        assert "is a file of yours" in str(executor.submit(shutil.rmtree, "out").exception())
+    assert contents(".") == {"out": None, "out/a": "edited"}
+
+
+@pytest.mark.parametrize("journal", ["delete", "wal"])
+def test_a_database_arrives_without_its_journal(journal: str) -> None:
+    with corpgrid.Executor(1, initializer=lambda: vars(sys).update(db=sqlite3.connect("db", isolation_level=None))) as executor:
+        for statement in (f"pragma journal_mode={journal}", "create table t(x)", *["begin", "insert into t values (1)", "commit"] * 2):
+            executor.submit(lambda text: vars(sys)["db"].execute(text).fetchall(), statement).result()
+        executor.submit(lambda: vars(sys)["db"].close()).result()
+    assert os.listdir() == ["db"]
+    with contextlib.closing(sqlite3.connect("db")) as database:
+        assert database.execute("select count(*) from t").fetchone() == (2,)
+
+
+def test_the_program_and_its_calls_append_to_one_log_in_turn() -> None:
+    with corpgrid.Executor(1, initializer=lambda: vars(sys).update(log=Path("log").open("a"))) as executor:  # noqa: SIM115
+        for _ in range(3):
+            executor.submit(lambda: vars(sys)["log"].write("call ")).result()
+            with open("log", "a") as log:
+                log.write("program ")
+        assert "would replace" in str(executor.submit(Path("log").write_text, "other").exception())
+    assert Path("log").read_text() == "call program " * 3

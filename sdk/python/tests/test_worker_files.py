@@ -215,7 +215,7 @@ def test_a_file_with_a_name_like_that_of_a_cache_is_not_dropped(name: str, monke
 @pytest.mark.slow
 def test_a_change_that_cannot_arrive_raises_unless_outputs_leaves_it_out() -> None:
     write({"a": ""})
-    assert "deleted a file" in str(run(os.remove, "a", files="a"))
+    assert "was deleted, but is a file of yours" in str(run(os.remove, "a", files="a"))
     assert run(lambda: os.remove("a") or write({"b": "", "c": ""}), files="a", outputs="b") is None
     assert sorted(os.listdir()) == ["a", "b"]
 
@@ -288,8 +288,8 @@ def test_a_change_of_an_unsent_path_is_not_lost(monkeypatch: pytest.MonkeyPatch)
     monkeypatch.syspath_prepend(Path.cwd())
     write({"old": "", "full/a": "", "full/.hidden": "", "plugins/one.py": "NAME = 1"})
     Path("empty").mkdir()
-    assert "cannot arrive here: old" in str(run(lambda: Path("old").unlink(missing_ok=True)))
-    assert "cannot arrive here: empty" in str(run(lambda: os.rmdir("empty")))
+    assert 'outputs=["old"]' in run(lambda: Path("old").unlink(missing_ok=True)).fix
+    assert (run(lambda: os.rmdir("empty")), Path("empty").exists()) == (None, False)
     assert type(run(lambda: os.mkdir("full"))) is FileExistsError
     assert run(lambda: os.makedirs("full", exist_ok=True), job={"network": {"allow": ["example.com"]}}) is None
     assert 'files=["full/.hidden"]' in run(lambda: shutil.copytree("full", "copy")).fix

@@ -213,8 +213,7 @@ class MissedFiles:
         if misses := [miss for miss in misses if miss.how not in ("created", "unsure")]:
             return self._error_for(misses, f" {_STAYS} {ONE_WORKER_FIX}" if stays and self._add else "")
         if strays:
-            message = "A call has deleted a file or a folder, or written outside the working directory"
-            message += f", which cannot arrive here: {named(strays)}."
+            message = f"A call has changed a path outside the working directory, which cannot arrive here: {named(strays)}."
             fix = "Write below the working directory, and use `tempfile` for scratch files. With outputs=[...], other changes are ignored."
             return OutputError("OUTPUT_REFUSED", message, fix=fix)
         return None

@@ -21,7 +21,7 @@ from .._decode import decode, malformed
 from .._errors import GridError, OutputError
 from .._options import Options
 from .._worker.files import digest_of
-from .._worker.messages import CONTINUED
+from .._worker.messages import CONTINUED, DELETED
 from .._worker.patterns import literal_start, matches
 from .._worker.rename import replace
 from .._worker.system import descriptors_of
@@ -50,7 +50,7 @@ class Outputs:
         self._lock = threading.Lock()
         self.written: dict[Path, float] = {}
         """When each file of a call was delivered."""
-        self.versions: dict[Path, InodeVersion] = {}
+        self.versions: dict[Path, InodeVersion | None] = {}
         """Of the files and folders that a single worker has delivered, until the session takes them."""
         self._is_single = options.is_single
         self.returned = ReturnedFiles(options.cwd)
@@ -90,13 +90,17 @@ class Outputs:
             raise malformed("its list of files is invalid")
         updated, device = set(updated), result.get("device")
         links = {name for name, (mode, _) in details.items() if name in files and stat.S_ISLNK(mode & 0xFFFF)}
+        written = {name: data for name, data in files.items() if details.get(name, (0, 0))[0] != DELETED}
+        deleted = {self._cwd / self._stored(name.rstrip("/")) for name in files.keys() - written}
         with self._lock:
             for name, data in files.items():
                 mode, modified = details.get(name, (0, 0))
                 try:
                     problem = self._problem(name if data else name.removesuffix("/"), device, links, mode)
                     if name in links:
-                        problem = problem or self._problem_of_link(name, os.fsdecode(data), files, sent, device)
+                        problem = problem or self._problem_of_link(name, os.fsdecode(data), written, sent, device)
+                    elif mode == DELETED:
+                        problem = problem or self._problem_of_deletion(name.rstrip("/"), deleted)
                     elif mode == CONTINUED:
                         is_open = problem or descriptors_of([str(self._cwd / name)], only_writing=True)
                         problem = problem if is_open else ("was opened above the guard, and is closed here", "Open it in the call.")
@@ -108,15 +112,17 @@ class Outputs:
                     problem = f"cannot be written: {error}", None
                 if problem is not None:
                     raise _error(
-                        f"The file {name[:300]!r} of a call on {result.get('deviceName') or 'a device'} {problem[0]}.", problem[1], files
+                        f"The file {name[:300]!r} of a call on {result.get('deviceName') or 'a device'} {problem[0]}.", problem[1], written
                     )
-            folders = {each for name in files for each in Path(self._stored(name.rstrip("/")), "x").parents}
+            folders = {each for name in written for each in Path(self._stored(name.rstrip("/")), "x").parents}
             new = [each for each in folders if f"{each.as_posix()}/" in details and not (self._cwd / each).exists()]
             new += [
                 each for each in folders if (name := each.as_posix()) in (self._patterns or ()) and f"{name}/" in updated & details.keys()
             ]
             try:
-                for name, data in files.items():
+                for path in sorted(filter(os.path.lexists, deleted), reverse=True):
+                    (os.rmdir if _is_folder(path) else os.remove)(path)
+                for name, data in written.items():
                     if name.endswith("/"):
                         (self._cwd / self._stored(name[:-1])).mkdir(parents=True, exist_ok=True)
                     elif name in links:
@@ -127,11 +133,10 @@ class Outputs:
                     (self._cwd / folder).chmod(_folder_mode(details[f"{folder.as_posix()}/"][0]))
                 # The program may have written to a continued file meanwhile.
                 whole = (name for name in files.keys() - links if details.get(name, (0, 0))[0] != CONTINUED)
-                for path in [*folders, *(Path(self._stored(name)) for name in whole)] if self._is_single else ():
-                    if version := current_version(self._cwd / path):
-                        self.versions[self._cwd / path] = version
+                for path in [*folders, *(Path(self._stored(name.rstrip("/"))) for name in whole)] if self._is_single else ():
+                    self.versions[self._cwd / path] = current_version(self._cwd / path)
             except OSError as error:
-                raise _error(f"A file of a call cannot be written: {error}", None, files) from None
+                raise _error(f"A file of a call cannot be written: {error}", None, written) from None
         if renamed := [f"{name} as {self._stored(name)}" for name in files if name[-1] != "/" and self._stored(name) != name]:
             notice(printable(f"this system cannot store the names of some outputs. It has {', '.join(renamed[:5])}."))
 
@@ -162,6 +167,16 @@ class Outputs:
         if mode & stat.S_IWOTH and name not in links and not self._is_trusted(device):
             return "can be written by everyone, and that device is not trusted", f"Give it another mode, or {_TRUST}"
         return None
+
+    def _problem_of_deletion(self, name: str, deleted: Set[Path]) -> tuple[str, str] | None:
+        """A call may delete what it may replace, and a folder that is then empty."""
+        path = self._cwd / self._stored(name)
+        if _is_folder(path):
+            is_empty = deleted.issuperset(path.iterdir())
+            return None if is_empty else ("is a folder that was deleted, but has other files here", "Delete it in the program.")
+        if not os.path.lexists(path) or self.returned.has(path) or name in (self._patterns or ()):
+            return None
+        return "was deleted, but is a file of yours", f"Delete it in the program, or name it exactly: outputs=[{json.dumps(name)}]."
 
     def _problem_of_mode(self, name: str, mode: int) -> tuple[str, str] | None:
         path = self._cwd / self._stored(name)
@@ -209,6 +224,9 @@ class Outputs:
             how = "and this call did not overwrite it" if is_update else "with other content"
             return f"was also written by another call, {how}", "Give each call a file of its own."
         if present and (not is_update or present == base) and is_returned:
+            return None
+        # The program and its calls may append to one log in turn.
+        if present and present == base and self.returned.had(path) and not path.is_symlink() and data.startswith(path.read_bytes()):
             return None
         if present and name not in (self._patterns or ()):
             return _replaces(name)
@@ -259,6 +277,10 @@ class Outputs:
             temporary.unlink(missing_ok=True)
         if is_returned:
             self.returned.add(path, link_digest(target))
+
+
+def _is_folder(path: Path) -> bool:
+    return path.is_dir() and not path.is_symlink()
 
 
 def _folder_mode(mode: int) -> int:

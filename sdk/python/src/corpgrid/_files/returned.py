@@ -48,6 +48,10 @@ class ReturnedFiles:
             return known is not None and _digest_of(path).startswith(known)
         return False
 
+    def had(self, path: Path) -> bool:
+        """Also if the file was edited since."""
+        return _key_of(path.relative_to(self._project)) in self._digests
+
     def add(self, path: Path, digest: bytes) -> None:
         if self._digests.get(key := _key_of(path.relative_to(self._project))) != digest[:16]:
             self._digests[key] = digest[:16]

@@ -25,7 +25,7 @@ from typing import Any
 from .._errors import OutputError
 from . import background, paths
 from .encode import OversizeError
-from .messages import CONTINUED, Layout, Search, Update
+from .messages import CONTINUED, DELETED, Layout, Search, Update
 from .patterns import found_by, has_wildcard, is_cache, is_home_cache, literal_start, matches
 from .scan import FOLDER, Version, exists_unrecorded, mode_of, mount_points, scan, unrecorded
 from .system import STAND_IN_MODE, descriptors_of, make_stand_in, remove_unless_open
@@ -227,11 +227,7 @@ class WorkFolder:
             elif os.path.lexists(path) and not stays:
                 os.remove(path)
                 self._continued.pop(path, None)
-            for known in (self._known, self._stand_ins, self._modes):
-                known.pop(path, None)
-            self._known.pop(path + os.sep, None)
-            self._digests.pop(name, None)
-            self._sent -= {path, path + os.sep}
+            self._forget(path, name)
             if not mode:
                 if exists_unrecorded(os.path.dirname(path)):
                     self._known[os.path.join(os.path.dirname(path), "")] = FOLDER
@@ -342,6 +338,7 @@ class WorkFolder:
         them instead, except links. Its scans grow with each output, so if it `is_hurried`, it looks only at what Python code has written.
         """
         self._flush()
+        starts: dict[str, str] = {}
         if is_hurried and not self._private and all(self._is_in_sent_folder(p) or os.path.dirname(p) in self.written for p in self.written):
             is_whole = False
             now = dict(each for path in filter(self._is_in_sent_folder, self.written) if path not in self._modes for each in scan(path))
@@ -354,10 +351,8 @@ class WorkFolder:
             )
         else:
             now = self._scan_all() if is_whole else {}
-            gone = {path for path in self._sent - now.keys() if not os.path.isdir(path)} if is_whole else set()
-            self._sent -= gone
-            self._strays += [self._name_of(path) for path in gone if not self._is_cache(path)]
             self._strays += [path for path in self._private if os.path.isfile(path)]
+        deleted = self._take_deleted(now, tuple(starts) if self.patterns is not None else ("",)) if is_whole else []
         changed = {path: version for path, version in now.items() if self._known.get(path) != version}
         found = {path for path in changed if not path.endswith(os.sep) and self._is_output(path, result)}
         if self._stand_ins:  # The call has moved or touched these, without having their content.
@@ -380,7 +375,7 @@ class WorkFolder:
         contents = {self._name_of(path): self._content_of(path) for path in sorted(found) if is_small}
         kept = next(filter(None, map(paths.worker_path_in, contents.values())), None)
         if keeps and is_small and not kept:
-            self._keep({path for path in found if not stat.S_ISLNK(changed[path][2])})
+            self._keep({path for path in found | folders if not stat.S_ISLNK(changed[path][2])})
         # What is still written to a removed file would be lost.
         for path in (removed := remove_unless_open(found - self._sent - background.held_open(found))):
             del self._known[path]
@@ -394,8 +389,28 @@ class WorkFolder:
             raise OutputError("OUTPUT_REFUSED", message, fix="Pass and store relative paths.")
         bases = {name: digest for name, digest in self._digests.items() if name in contents}
         self._digests.update((name, hashlib.sha256(contents[name]).digest()) for name in map(self._name_of, found - removed))
-        contents |= dict.fromkeys([*modes, *(f"{self._name_of(path)}/" for path in folders)], b"")
-        return contents, bases, [*updated, *modes], details | modes
+        contents |= dict.fromkeys([*deleted, *modes, *(f"{self._name_of(path)}/" for path in folders)], b"")
+        return contents, bases, [*updated, *modes], details | modes | dict.fromkeys(deleted, (DELETED, 0))
+
+    def _take_deleted(self, found: Mapping[str, Version], starts: tuple[str, ...]) -> list[str]:
+        """The names of the sent files and folders that are gone, if that change is an output."""
+        missing = (self._sent - found.keys()).union(folder + os.sep for folder in self._modes)
+        names = []
+        for path in [path for path in missing if path.startswith(starts) and not mode_of(path)]:
+            name = self._name_of(path)
+            self._forget(path.removesuffix(os.sep), name)
+            if self.patterns is None and (os.path.isabs(name) or name.startswith("../")):
+                self._strays += [] if self._is_cache(path) else [name]
+            elif not self._is_cache(path) if self.patterns is None else any(matches(pattern, name) for pattern in self.patterns):
+                names.append(f"{name}/" if path.endswith(os.sep) else name)
+        return names
+
+    def _forget(self, path: str, name: str) -> None:
+        for known in (self._known, self._stand_ins, self._modes):
+            known.pop(path, None)
+        self._known.pop(path + os.sep, None)
+        self._digests.pop(name, None)
+        self._sent -= {path, path + os.sep}
 
     def _is_in_sent_folder(self, path: str) -> bool:
         return (folder := os.path.dirname(path)) == self._cwd or folder in self._modes

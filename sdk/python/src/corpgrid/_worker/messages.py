@@ -62,6 +62,7 @@ RECORD = struct.Struct("<BfI")
 """The outcome, the seconds that the call took, and the size of the payload."""
 
 CONTINUED = stat.S_IFIFO
+DELETED = stat.S_IFSOCK
 
 BATCH_BYTES = 4 * 2**20
 """A worker stops when its output has reached this size, so an output exceeds the limit of a result by little more than this."""
@@ -257,7 +258,7 @@ class Outcome(enum.IntEnum):
     """It belongs to the preceding call. The payload encodes its outputs by name, their earlier hashes, the names of those that
     were appended to, read first, or are folders with a new mode, and their modes and times, with zero for an ordinary one.
     The name of a folder ends with a slash. The content of a link is its target. With the mode `CONTINUED`, it is what the call has
-    added to a file that the top has opened."""
+    added to a file that the top has opened. With `DELETED`, the call has removed or renamed the file or folder."""
     NEEDS_PACKAGES = 9
     """The worker has imported a `STUB`, so the call must run in an environment with all packages."""
     REMARKS = 10
