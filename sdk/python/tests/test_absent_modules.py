@@ -1,7 +1,9 @@
 """No result comes of going on without a package that only the client has."""
 
+import importlib.metadata
 import multiprocessing
 import os
+import pkgutil
 import subprocess
 import sys
 import warnings
@@ -15,6 +17,10 @@ from local_grid import LocalGrid
 
 import corpgrid
 from corpgrid._environment import Environment
+from corpgrid._options import Options
+from corpgrid._outcomes import Record, ending_of
+from corpgrid._worker.encode import encode
+from corpgrid._worker.messages import Outcome
 
 pytestmark = pytest.mark.timeout(120)
 FALLBACK = "try:\n    import {}\nexcept ImportError:\n    pass"
@@ -33,9 +39,12 @@ def grid(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[None]:
     """The client has the packages `private` and `public`."""
 
     def describe(*_: object, wanted: frozenset[str], defers: bool, **__: object) -> Environment:
-        can_send = {"private": False, "own-tool.dist-info": False} | ({} if "public" in wanted else {"public": True})
+        can_send = {"private": False} | ({} if "public" in wanted else {"public": True})
         files = {f".packages/{name}.py": b"" for name in wanted} | {".packages/library.py": LIBRARY.encode()}
         files[".packages/sitecustomize.py"] = b"import sys; sys.is_customized = True"
+        for name in ("private", "public"):
+            files[f".packages/.unsent/{name}-1.dist-info/METADATA"] = f"name: {name}\nversion: 1\n".encode()
+            files[f".packages/.unsent/{name}-1.dist-info/entry_points.txt"] = f"[plugins]\n{name} = {name}".encode()
         bundles = [{"object": corpgrid._preparation.upload_file_set(local, files)}]
         return Environment(
             {"run": [], "bundles": bundles, "env": {"DEFERS": str(defers)}}, dict.fromkeys(can_send, "The reason."), {}, can_send
@@ -66,6 +75,7 @@ def in_child(method: str, name: str) -> None:
 FALLBACKS: dict[str, Callable[[str], object]] = {
     "library": in_library,
     "subprocess": lambda name: subprocess.call([sys.executable, "-c", FALLBACK.format(name)]),
+    "isolated": lambda name: subprocess.call([sys.executable, "-I", "-c", FALLBACK.format(name)], env={}),
     "spawn": lambda name: in_child("spawn", name),
     "fork": lambda name: in_child("fork", name),
 }
@@ -113,14 +123,48 @@ def test_a_retry_does_not_hide_the_fallback_of_the_first_try() -> None:
 
 
 @pytest.mark.parametrize("is_started", [False, True])
-def test_going_on_without_metadata_raises(is_started: bool) -> None:
-    def version(name: str) -> None:
-        code = f"import contextlib, importlib.metadata as m\nwith contextlib.suppress(m.PackageNotFoundError): m.version({name!r})"
+def test_an_unsent_package_has_its_version_and_entry_points(is_started: bool) -> None:
+    def check(code: str) -> None:
+        code = f"import contextlib, importlib.metadata as m\n{code}"
         subprocess.check_call([sys.executable, "-c", code]) if is_started else exec(code, {})
 
     with corpgrid.Executor(2) as executor:
-        assert list(executor.map(version, ["nowhere", "cloudpickle"])) == [None, None]
-        assert "without the metadata of own-tool" in str(executor.submit(version, "Own_Tool").exception())
+        executor.submit(check, "assert m.version('Private') == '1'").result()
+        error = executor.submit(
+            check, "with contextlib.suppress(ImportError): m.entry_points(group='plugins')['private'].load()"
+        ).exception()
+        assert "without the module private" in str(error)
+
+
+def test_a_public_plugin_is_sent_when_it_is_loaded() -> None:
+    with corpgrid.Executor(2) as executor:
+        assert executor.submit(lambda: importlib.metadata.entry_points(group="plugins")["public"].load().__name__).result() == "public"
+
+
+def test_a_listing_of_modules_has_the_unsent_ones_and_misses_no_file(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    for name in ("project", "sibling"):
+        (tmp_path / name).mkdir()
+    monkeypatch.chdir("project")
+    with corpgrid.Executor(2) as executor:
+        names = executor.submit(lambda: {each.name for each in pkgutil.iter_modules()}).result()
+    assert {"library", "private", "public"} <= names
+
+
+@pytest.mark.parametrize("options", [[], ["-E"], ["-I"]])
+def test_a_started_python_with_its_own_path_has_the_sent_and_the_installed_packages(options: list[str]) -> None:
+    def start() -> str:
+        command = [sys.executable, *options, "-c", "import library, pytest, sys; print(sys.prefix)"]
+        return subprocess.check_output(command, env={**os.environ, "PYTHONPATH": "src"}, text=True, stderr=subprocess.STDOUT)
+
+    with corpgrid.Executor(2) as executor:
+        assert executor.submit(start).result() == f"{sys.prefix}\n"
+
+
+def test_a_package_that_the_top_lacks_gives_one_fix() -> None:
+    error = corpgrid.NotReproducibleError("NOT_SENT", "The reason.", fix="Send it.")
+    error.modules = ["private"]
+    record = Record(Outcome.TOP_RAISED, 0, bytes(encode((error, "", None), 2**20)))
+    assert str(ending_of(record, Options(), "desk")[1]).endswith("on desk. The reason.\nFix: Send it.")
 
 
 def test_a_started_python_runs_its_own_sitecustomize() -> None:

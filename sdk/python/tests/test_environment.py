@@ -1,5 +1,6 @@
 """What the workers get of an installation. Each test writes one, and plans in a Python that sees nothing else."""
 
+import ast
 import json
 import shutil
 import subprocess
@@ -75,7 +76,6 @@ class Client:
             "cloudpickle",
             "packaging",
         }
-        plan["can_send"] = {name: can for name, can in plan.get("can_send", {}).items() if not name.endswith(".dist-info")}
         return plan
 
 
@@ -125,7 +125,7 @@ def test_a_large_installation_sends_what_the_program_uses(client: Client) -> Non
     plan = client.plan("def f():\n    import lazy\nname = 'mentioned'\n__import__('by_' + 'library'.lower())")
     assert plan["request"]["pip"] == ["by-library==1.0", "lazy==1.0", "mentioned==1.0"]
     assert (plan["copied"], plan["can_send"]) == ({"small", "corpgrid"}, {"unused": True, "big_pure": True})
-    later = client.plan(more=((), (), False, (), False, ["big-pure.dist-info", "unused"]))
+    later = client.plan(more=((), (), False, (), False, ["big_pure", "unused"]))
     assert ("big_pure" in later["copied"], "unused==1.0" in later["request"]["pip"]) == (True, True)
     assert 'pip=["unused==1.0"]' in plan["absent"]["unused"]
 
@@ -395,3 +395,15 @@ def test_an_older_python_describes_its_environment(tmp_path: Path) -> None:
 def test_the_agents_scripts_have_the_syntax_of_python_3_10(script: str) -> None:
     parse = "import ast, sys; ast.parse(open(sys.argv[1]).read(), feature_version=(3, 10))"
     subprocess.run([SYSTEM_PYTHON, "-c", parse, SOURCE.parents[3] / "agent" / script], check=True)
+
+
+def test_an_unsent_package_is_listed_without_its_description_and_passwords(client: Client) -> None:
+    client.install("pay-roll", "Requires-Dist: tax @ https://me:secret@example.org/tax", "", "Description", files=["pay.py"], **FOLDER)
+    client.write({"entry_points.txt": "[rules]\nvat = pay"}, client.site / "pay-roll-1.0.dist-info")
+    before = "from corpgrid._environment import _metadata_of\nopen('listed', 'w').write(repr(_metadata_of(make_plan([], []).unsent)))"
+    client.plan(before=before)
+    assert ast.literal_eval((client.project / "listed").read_text()) == {
+        ".unsent/pay_roll-1.0.dist-info/METADATA": b"name: pay-roll\nversion: 1.0\nhome-page: https://example.org\n"
+        b"requires-dist: tax @ https://example.org/tax\n",
+        ".unsent/pay_roll-1.0.dist-info/entry_points.txt": b"[rules]\nvat = pay",
+    }

@@ -78,8 +78,7 @@ def ending_of(record: Record, options: Options, device: str, kept: KeptOutput | 
             failure = StartError("WORKER_START_FAILED", f"The initializer raised {type(error).__name__} on {device}.")
             if outcome == Outcome.TOP_RAISED:
                 message = f"The script raised {type(error).__name__} above its __main__ guard on {device}."
-                message += f" {printable(str(error))[:1000]}" if isinstance(error, GridError) else ""
-                failure = StartError("WORKER_START_FAILED", message, path="run_main", fix=RUN_MAIN_FIX)
+                failure = _top_error(message, error)
             failure.__cause__ = error
             return None, failure
         if outcome == Outcome.TOO_LARGE:
@@ -98,6 +97,16 @@ def ending_of(record: Record, options: Options, device: str, kept: KeptOutput | 
         return None, malformed("the outcome of a call is invalid")
     except ResultError as error:
         return None, error.with_traceback(None)
+
+
+def _top_error(message: str, error: BaseException) -> StartError:
+    fixes = [RUN_MAIN_FIX]
+    if isinstance(error, GridError):
+        message += f" {printable(str(error.message))[:1000]}"
+        own = [printable(str(error.fix))[:1000]] if error.fix else []
+        # A missing package is missing below the guard too.
+        fixes = own if getattr(error, "modules", None) else [*own, *fixes]
+    return StartError("WORKER_START_FAILED", message, path="run_main", fix=" ".join(fixes))
 
 
 def show_printed(record: Record, console: Console, shard: int) -> None:

@@ -85,6 +85,7 @@ class Session:
                 systems=options.systems,
                 defers=self.defers and not options.is_single,  # A new environment may cost that worker its state.
                 wanted=self._wanted,
+                lists_public=True,
             )
             own, top = self.environment.own_files, self.packer.top
             self._changes.note_sent(own)
@@ -192,6 +193,10 @@ class Session:
             return False
         # The client has imported it after the environment was described, as happens in a notebook.
         if error.name in sys.modules and error.name not in self._modules:
+            return True
+        # A library may have found it by an entry point.
+        if self.may_repeat and self.environment.can_send.get(error.name):
+            self._wanted |= {error.name}
             return True
         if type(error.msg) is str and (note := self.environment.explain(error.name)):
             error.msg = f"{error.msg}. {note}"

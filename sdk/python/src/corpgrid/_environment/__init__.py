@@ -18,7 +18,7 @@ from .._errors import NotReproducibleError, grid_error
 from .._file_set import upload_file_set
 from .._program.imports import loaded_sources
 from .._worker.messages import STUB
-from .._worker.startup.sitecustomize import metadata_name
+from .._worker.startup.sitecustomize import UNSENT
 from .installed import Package, installed_packages
 from .origin import WELL_KNOWN, is_for_other_system, private_reason
 from .own_code import OwnCode
@@ -48,6 +48,8 @@ class Plan:
     """For those of them that could exist on the workers' system: whether their package is public, so that it can be `wanted`."""
     incomplete: list[str]
     """The own packages whose files exceed the limits."""
+    unsent: list[Package]
+    """Those of `can_send`."""
 
 
 @dataclass(frozen=True)
@@ -73,11 +75,13 @@ def describe(
     systems: Sequence[str] = (),
     defers: bool = False,
     wanted: Collection[str] = (),
+    lists_public: bool = False,
 ) -> Environment:
     """Uploads the files that the workers need. `wanted` are further modules, for which libraries have looked.
 
     `pip` and `conda` add packages, or replace the installed ones of the same names. The job runs `python -m corpgrid._worker`. With
-    `defers`, the caller must handle `Outcome.NEEDS_PACKAGES`.
+    `defers`, the caller must handle `Outcome.NEEDS_PACKAGES`. The workers list the private packages that they lack, and with
+    `lists_public` the others too.
     """
     given, from_conda = read_pip(pip), read_conda(conda)
     is_plain = not (given.packages or given.constraints or from_conda or gpu or set(systems) - {"linux"})
@@ -85,9 +89,14 @@ def describe(
     plan = make_plan(given.packages, from_conda, given.constraints, built, is_alike, systems, defers, wanted)
     loaded = loaded_sources()
     stubs = {f"{module}/__init__.py": STUB for module in plan.stubs}
+    listed = [each for each in plan.unsent if lists_public or not all(map(plan.can_send.get, each.modules))]
     # A pure package may have programs, as PuLP has its solver, so the files keep their permission to be executed.
     # Separate sets, so that the machines download the large one once.
-    parts: list[Mapping[str, Path | bytes]] = [plan.package_files, plan.added_files, bytecode_of(plan.added_files) | stubs]
+    parts: list[Mapping[str, Path | bytes]] = [
+        plan.package_files,
+        plan.added_files,
+        bytecode_of(plan.added_files) | stubs | _metadata_of(listed),
+    ]
     sets: list[Mapping[str, Path | bytes]] = [
         *({f"{_PACKAGES}/{path}": file for path, file in part.items()} for part in parts),
         {path: loaded.get(str(file), file) for path, file in plan.own_files.items()},
@@ -128,7 +137,7 @@ def make_plan(
     loaded_by_libraries -= selector.left_to_builder()
     own = [packages[name] for name in ("corpgrid", "cloudpickle", "packaging") if name in packages]
     selector.add([*own, *(code.used - {packages.get("ipython"), packages.get("ipykernel")}), *loaded_by_libraries])
-    selector.add(package for package in packages.values() if not _names_of(package).isdisjoint(wanted) and not private_reason(package))
+    selector.add(package for package in packages.values() if not package.modules.isdisjoint(wanted) and not private_reason(package))
     for package, extras in asked:
         selector.add([package], extras)
     chosen = selector.chosen
@@ -150,26 +159,36 @@ def make_plan(
     missing = {package: why for package, why in {**missing, **chosen.missing}.items() if package.name not in replaced}
     absent = {module: f"{module} was not sent to the workers: {why}." for module, why in code.problems.items()}
     can_send = dict.fromkeys(absent, False)
-    for package in (set(packages.values()) - chosen.copied - chosen.named).union(chosen.missing):
+    lacking = [each for each in (set(packages.values()) - chosen.copied - chosen.named).union(chosen.missing) if each.name not in replaced]
+    unsent = sorted((each for each in lacking if not is_for_other_system(each)), key=lambda each: each.name)
+    for package in lacking:
         why = missing.get(package, "the program did not import it when the job started")
         if package.is_pure:
             fix = f'Name it: Executor(pip=["{package.name}"])'
         elif selector.may_be_private(package):
-            fix = "A stranger may own its name on PyPI; see docs/programs/python-environment.md"
+            fix = (
+                f'A stranger may own its name on PyPI. If the grid\'s index has this very package, add Executor(pip=["{pip_pin(package)}"])'
+            )
         else:
             fix = f'Name it: Executor(pip=["{pip_pin(package)}"])'
         note = f"{package.name} was not sent to the workers: {why}. {fix}."
-        absent.update((module, note) for module in _names_of(package) if package.name not in replaced)
-        if package.name not in replaced and not is_for_other_system(package):
-            can_send.update(dict.fromkeys(_names_of(package), package not in missing and package not in private))
+        absent.update(dict.fromkeys(package.modules, note))
+        if package in unsent:
+            can_send.update(dict.fromkeys(package.modules, package not in missing and package not in private))
     files = {**files_of(chosen.copied - added, deferred), **_client_files(replaced)}
     stubs = [name for each in deferred for name in each.modules]
-    return Plan(request, files, files_of(added), stubs, code.files, absent, can_send, code.incomplete)
+    return Plan(request, files, files_of(added), stubs, code.files, absent, can_send, code.incomplete, unsent)
 
 
-def _names_of(package: Package) -> set[str]:
-    """Those under which a worker notes that it lacks the package."""
-    return {*package.modules, metadata_name(package.name)}
+def _metadata_of(unsent: Iterable[Package]) -> dict[str, bytes]:
+    """A library that looks for plugins then finds these packages, and the worker sees their import fail. A URL may hold a password."""
+    files = {}
+    for package in unsent:
+        folder = f"{UNSENT}/{package.name.replace('-', '_')}-{package.version}.dist-info"
+        headers = "".join(f"{name}: {value}\n" for name, values in package.headers.items() for value in values)
+        files[f"{folder}/METADATA"] = re.sub(r"(?<=://)[^/\s]*@", "", headers).encode()
+        files |= {f"{folder}/{name}": text.encode() for name in ("entry_points.txt", "top_level.txt") if (text := package.text(name))}
+    return files
 
 
 def package_request(

@@ -21,8 +21,8 @@ aiohttp argon2-cffi-bindings astropy av bcrypt biopython blis bottleneck brotli 
 cryptography cvxpy cymem cython duckdb faiss-cpu fastparquet frozenlist gensim greenlet grpcio h5py hf-xet highspy immutables jaxlib jiter
 kiwisolver lightgbm llvmlite lxml lz4 markupsafe matplotlib ml-dtypes msgpack msgspec multidict murmurhash netcdf4 numba numcodecs numexpr
 numpy onnx onnxruntime opencv-contrib-python opencv-python opencv-python-headless orjson ortools pandas pillow polars preshed propcache
-protobuf psutil psycopg-binary psycopg2 psycopg2-binary pyarrow pycryptodome pydantic-core pymongo pymupdf pyogrio pyproj pywavelets
-pyyaml pyzmq rapidfuzz rasterio rdkit regex rpds-py safetensors scikit-image scikit-learn scipy sentencepiece shapely soundfile spacy
+protobuf psutil psycopg-binary psycopg2 psycopg2-binary pyarrow pycryptodome pydantic-core pymongo pymupdf pyogrio pyproj pywavelets pyyaml
+pyzmq rapidfuzz rasterio rdkit regex rpds-py safetensors scikit-image scikit-learn scipy sentencepiece shapely simplejson soundfile spacy
 sqlalchemy srsly statsmodels tables tensorflow thinc tiktoken tokenizers torch torchaudio torchvision tornado ujson wrapt xgboost xxhash
 yarl zstandard
 """

@@ -15,8 +15,8 @@ from .._file_patterns import shared_pattern
 from .._worker.patterns import TOOL_CACHE, is_cache
 from .local_disk import LocalDisk
 
-MIRROR = "corpgrid-files"
-"""Holds the client's folders under their own names, apart from the worker's files."""
+MIRROR = "corpgrid.files"
+"""Holds the client's folders under their own names, apart from the worker's files. With the dot, no search for packages enters it."""
 _GIT = re.compile(r"(^|/)\.git(/|$)")
 _PROGRAM_OR_SETTING = re.compile(r"/(usr/(local/)?)?s?bin/[^/]+$|/etc/")
 _SYSTEM = re.compile(r"/(usr|s?bin|lib\w*|etc|var|proc|sys|dev|run)/|/[^/]*$")

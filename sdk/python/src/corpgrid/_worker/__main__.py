@@ -17,6 +17,7 @@ from .calls import Runner, Shard
 from .files import WorkFolder
 from .messages import CALLS_VARIABLE, INITIALIZER_FILE, RESTART_ITEM, SETUP_FILE, TIMES_FILE, Outcome, Setup
 from .output import Output
+from .own_python import use_own_python
 from .processes import WORKER_VARIABLE
 from .restart import Processes
 from .times import set_times
@@ -54,7 +55,9 @@ def main(result_limit: str, results: str) -> None:
     folder = WorkFolder(setup.layout)
     script.install(setup.top, folder.script)
     background.watch(setup.allows_background)
-    sys.meta_path.append(absent := AbsentModules(dict(setup.absent_modules), top))
+    absent = AbsentModules(dict(setup.absent_modules), top)
+    use_own_python(top, absent.file)
+    absent.install()
     unfinished = processes.fork(output)
     # The sandbox recognizes the listing of an import only if this process has made the folder's finder.
     for name in (top, os.getcwd()):

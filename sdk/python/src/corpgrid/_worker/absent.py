@@ -3,7 +3,7 @@
 import os
 import sys
 import types
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
 from typing import Any
 
 from .._errors import NotReproducibleError
@@ -46,6 +46,10 @@ class AbsentModules(sitecustomize.Notes):
                 self._at_import.setdefault(str(frame.f_globals.get("__name__")), set()).update(absent)
             frame = frame.f_back
 
+    def iter_modules(self, prefix: str) -> Iterator[tuple[str, bool]]:
+        """For `pkgutil`, with which libraries look for plugins by their names."""
+        return ((prefix + name, True) for name in self._reasons if "." not in name)
+
     def start_call(self) -> None:
         """Forgets the imports whose errors have reached the worker."""
         self._in_call.clear()
@@ -64,8 +68,7 @@ class AbsentModules(sitecustomize.Notes):
             self._missed.update(self._in_call, *(names for importer, names in self._at_import.items() if importer in sys.modules))
         if self._missed:
             name = min(self._missed)
-            what = f"metadata of {name.removesuffix('.dist-info')}" if name.endswith(".dist-info") else f"module {name}"
-            message = f"The program or a library has gone on without the {what}. {self._reasons[name]}"
+            message = f"The program or a library has gone on without the module {name}. {self._reasons[name]}"
             error = NotReproducibleError("NOT_SENT", message, fix="Make it available, or remove the import or the package.")
             error.modules = sorted(self._missed)
             raise error

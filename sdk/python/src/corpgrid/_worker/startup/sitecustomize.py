@@ -5,13 +5,8 @@ import sys
 
 NOTES_VARIABLE = "GRID_FAILED_IMPORTS"
 PREFIX_VARIABLE = "GRID_PYTHON_PREFIX"
-
-
-def metadata_name(package: str) -> str:
-    """Stands for the metadata of a package among the names of modules."""
-    import re
-
-    return re.sub(r"[-_.]+", "-", package).lower() + ".dist-info"
+UNSENT = ".unsent"
+"""Beside the notes. It has the metadata of the packages that only the client has."""
 
 
 def names_of(module: str) -> "list[str]":
@@ -24,25 +19,24 @@ class Notes:
     """The last of the finders."""
 
     def __init__(self, file: str) -> None:
-        self._file = file
+        self.file = file
+
+    def install(self) -> None:
+        sys.meta_path.append(self)
+        sys.path.append(os.path.join(os.path.dirname(self.file), UNSENT))
 
     def find_spec(self, name: str, *_: object) -> None:
         try:
-            with open(self._file, "ab") as notes:
+            with open(self.file, "ab") as notes:
                 notes.write(os.fsencode(" ".join(names_of(name)) + "\n"))
         except OSError:  # The process has given up its permissions.
             pass
-
-    def find_distributions(self, context: object = None) -> "tuple[()]":
-        if name := getattr(context, "name", None):
-            self.find_spec(metadata_name(name))
-        return ()
 
 
 if __name__ == "sitecustomize":
     # Another Python, such as the system's, would not have the client's packages either.
     if os.environ.get(PREFIX_VARIABLE) == sys.prefix:
-        sys.meta_path.append(Notes(os.environ[NOTES_VARIABLE]))
+        Notes(os.environ[NOTES_VARIABLE]).install()
     # This module hides any other of its name. Python ignores the error if there is none.
     sys.path[:] = [entry for entry in sys.path if entry != os.path.dirname(__file__)]
     del sys.modules[__name__]

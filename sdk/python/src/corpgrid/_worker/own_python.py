@@ -1,0 +1,44 @@
+"""Gives the Pythons that calls start the sent packages and the check of imports, whatever their variables and options."""
+
+import contextlib
+import os
+import shutil
+import site
+import sys
+from pathlib import Path
+
+from .startup import sitecustomize
+
+_START = """import site, sys, _corpgrid_notes
+sys.prefix, sys.exec_prefix = {prefixes!r}
+sys.path += [each for each in {sent!r} if each not in sys.path]
+for each in {installed!r}:
+    site.addsitedir(each)
+_corpgrid_notes.Notes({notes!r}).install()
+"""
+
+
+def use_own_python(top: str, notes: str) -> None:
+    """Makes `sys.executable` and `python` those of a virtual environment that stands for the present one. Windows would need copies."""
+    if os.name != "posix":
+        return
+    folder, python = Path(top, ".packages", ".python"), Path(sys.executable)
+    packages = folder / f"lib/python{sys.version_info[0]}.{sys.version_info[1]}{'t' * ('t' in sys.abiflags)}/site-packages"
+    sent = [
+        each for each in os.environ.get("PYTHONPATH", "").split(os.pathsep) if each not in ("", os.path.dirname(sitecustomize.__file__))
+    ]
+    packages.mkdir(parents=True, exist_ok=True)
+    (folder / "commands").mkdir(exist_ok=True)
+    (folder / "pyvenv.cfg").write_text(f"home = {python.resolve().parent}\ninclude-system-site-packages = false\n")
+    (packages / "corpgrid.pth").write_text("import _corpgrid_start\n")
+    start = _START.format(prefixes=(sys.prefix, sys.exec_prefix), sent=sent, installed=site.getsitepackages(), notes=notes)
+    (packages / "_corpgrid_start.py").write_text(start, encoding="utf-8")
+    # Programs look for tools beside `sys.executable`. On PATH, tools stay in their real folder, from which they find their data.
+    commands = [name for name in ("python", "python3") if shutil.which(name) == str(python.with_name(name))]
+    links = {folder / "bin": python.parent, packages / "_corpgrid_notes.py": Path(sitecustomize.__file__)}
+    for link, target in (links | {folder / "commands" / name: python for name in commands}).items():
+        with contextlib.suppress(FileExistsError):
+            link.symlink_to(target)
+    sys.executable = str(folder / "bin" / python.name)
+    if commands:
+        os.environ["PATH"] = f"{folder / 'commands'}{os.pathsep}{os.environ.get('PATH', os.defpath)}"
