@@ -104,7 +104,7 @@ def test_a_folder_sends_no_hidden_or_secret_file_unless_it_is_named(tmp_path: Pa
         (tmp_path / name).touch()
     assert [file.name for file in Inputs(tmp_path, [".", "server.pem"], ()).find()] == ["a.csv", "server.pem", "tokenizer.json"]
     with pytest.raises(FileNotFoundError, match=r"\*\.txt"):
-        Inputs(tmp_path, ["*.txt"], ()).find(must_exist=True)
+        Inputs(tmp_path, ["*.txt"], ()).named_files(must_exist=True)
 
 
 @pytest.mark.parametrize("pattern", [".", "*", "**", "**/*.*"])

@@ -187,11 +187,13 @@ def test_calls_are_not_repeated_with_a_file_that_has_changed_since(grid: LocalGr
         assert "cannot be repeated" in str(executor.submit(lambda: vars(sys)["kept"]).exception())
 
 
-def test_a_call_that_went_on_without_a_file_does_not_cost_the_state() -> None:
-    Path(".hidden").touch()
+def test_a_call_that_went_on_without_a_file_does_not_cost_the_state(monkeypatch: pytest.MonkeyPatch) -> None:
+    Path("outside").touch()
+    Path("project").mkdir()
+    monkeypatch.chdir("project")
     with corpgrid.Executor(1) as executor:
         executor.submit(count).result()
-        assert "found no .hidden" in str(executor.submit(count, lambda: os.access(".hidden", os.R_OK)).exception())
+        assert "found no ../outside" in str(executor.submit(count, lambda: os.access("../outside", os.R_OK)).exception())
         assert executor.submit(count).result() == (2, 0)
 
 
@@ -229,18 +231,20 @@ def test_repetitions_that_never_finish_raise(monkeypatch: pytest.MonkeyPatch) ->
 
 
 @pytest.mark.parametrize("search", [lambda: os.path.exists("late"), lambda: os.listdir()], ids=["check", "listing"])
-def test_calls_are_not_repeated_with_a_file_that_they_did_not_find(search: Callable[[], object]) -> None:
+def test_calls_are_not_repeated_with_a_file_that_they_did_not_find(search: Callable[[], object], monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("corpgrid._files.inputs.Inputs.add_new", lambda *_: [])
     with corpgrid.Executor(1) as executor:
         executor.submit(lambda: vars(sys).update(found=search())).result()
         Path("late").touch()
         assert "cannot be repeated" in str(executor.submit(Path("late").read_text).exception())
 
 
-def test_calls_are_repeated_with_a_new_file_for_which_they_did_not_look() -> None:
+def test_calls_are_repeated_with_an_old_file_of_a_project_that_is_too_large_to_send(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("corpgrid._files.inputs._PROJECT_BYTES", 1)
+    Path("old").write_text("text")
     with corpgrid.Executor(1) as executor:
         executor.submit(count, lambda: os.path.exists("other")).result()
-        Path("late").write_text("text")
-        assert executor.submit(count, Path("late").read_text).result() == (2, "text")
+        assert executor.submit(count, Path("old").read_text).result() == (2, "text")
 
 
 @pytest.mark.parametrize(("name", "seen"), [("feed", "new"), ("temporary", "old")])
@@ -329,10 +333,59 @@ def test_a_database_arrives_without_its_journal(journal: str) -> None:
 
 
 def test_the_program_and_its_calls_append_to_one_log_in_turn() -> None:
-    with corpgrid.Executor(1, initializer=lambda: vars(sys).update(log=Path("log").open("a"))) as executor:  # noqa: SIM115
+    with corpgrid.Executor(1, initializer=lambda: vars(sys).update(log=Path("log").open("a"))) as executor:
         for _ in range(3):
             executor.submit(lambda: vars(sys)["log"].write("call ")).result()
             with open("log", "a") as log:
                 log.write("program ")
         assert "would replace" in str(executor.submit(Path("log").write_text, "other").exception())
     assert Path("log").read_text() == "call program " * 3
+
+
+def test_a_call_finds_the_project_after_one_that_cannot_be_repeated() -> None:
+    Path("first").write_text("first")
+    with corpgrid.Executor(1) as executor:
+        executor.submit(count, print, "once").result()
+        Path("later").write_text("later")
+        assert executor.submit(count, contents, ".").result() == (2, {"first": "first", "later": "later"})
+        Path("later").rename("db.yaml")
+        assert executor.submit(Path("db.yaml").read_text).result() == "later"
+        Path("db.yaml").write_text("password: correct-horse")
+        assert "found no db.yaml" in str(executor.submit(Path("db.yaml").read_text).exception())
+
+
+def test_the_advice_for_a_file_that_the_program_writes_later_works() -> None:
+    def attempt(name: str, **options: Any) -> Any:
+        with corpgrid.Executor(1, job={"network": {"allow": ["example.com"]}}, **options) as executor:
+            executor.submit(int).result()
+            Path(name).parent.mkdir()
+            Path(name).write_text("text")
+            future = executor.submit(Path(name).read_text)
+            return future.exception() or future.result()
+
+    Path("data").mkdir()
+    assert 'files=["data"]' in attempt("data/one/input").fix
+    assert attempt("data/two/input", files=["data"]) == "text"
+
+
+@pytest.mark.parametrize("removed", ["cache/a", "cache"])
+def test_the_program_removes_a_file_that_only_the_worker_has(removed: str) -> None:
+    def work() -> bool:
+        os.makedirs("cache", exist_ok=True)
+        had = os.path.exists("cache/a")
+        Path("cache/a").touch()
+        return had
+
+    with corpgrid.Executor(1, outputs="out") as executor:
+        assert [executor.submit(work).result() for _ in range(2)] == [False, True]
+        shutil.rmtree(removed, ignore_errors=True) if removed == "cache" else Path(removed).unlink(missing_ok=True)
+        assert [executor.submit(work).result() for _ in range(2)] == [False, True]
+
+
+def test_an_open_file_does_not_show_a_new_one_that_has_got_its_inode() -> None:
+    Path("feed").write_text("old")
+    with corpgrid.Executor(1) as executor:
+        executor.submit(lambda: vars(sys).update(feed=Path("feed").open())).result()  # noqa: SIM115
+        Path("feed").unlink()
+        Path("feed").write_text("new")
+        assert executor.submit(lambda: (vars(sys)["feed"].read(), Path("feed").read_text())).result() == ("old", "new")

@@ -210,7 +210,9 @@ class Dispatcher:
         session = self.session()
         earlier, session.defers = session.spec, False
         if self._earlier:
-            self._earlier.note_files(session.catch_up())
+            self._earlier.note_files(session.has_newer_files())
+            if not self._submitted:
+                session.forget_project()
         session.describe()
         # The session no longer knows which files a single worker has.
         if session.spec != earlier or self._earlier:
@@ -390,7 +392,7 @@ class Dispatcher:
             self._is_outdated = False  # First, because the program may reload another module meanwhile.
             try:
                 if self._earlier:
-                    self._earlier.note_files(session.catch_up())
+                    self._earlier.note_files(session.has_newer_files())
                     repetitions = self._earlier.repetitions()
                     with self._lock:
                         self._submitted += len(repetitions)
@@ -541,7 +543,7 @@ class Dispatcher:
             for call, record, (_, error, _), miss, repeats in zip(batch, records, endings, misses, again, strict=False):
                 has_spoiled = self._is_outdated and (miss or type(error) is NotReproducibleError)
                 if self._earlier and not (repeats or is_discarded or has_spoiled or record.outcome in FAILED_STARTS):
-                    self._earlier.served(call, record, printed or not may_repeat, job.missed.finds_more)
+                    self._earlier.served(call, record, printed or not may_repeat)
             if not self._hold(job, result["shard"], ending, device, misses):
                 continue
             if isinstance(ending, Failure):

@@ -4,7 +4,6 @@ A single worker runs only the next shard of its own job, so each replacement sta
 """
 
 import dataclasses
-from collections.abc import Callable
 from concurrent.futures import Future
 
 from ._batches import Call
@@ -33,11 +32,9 @@ class EarlierCalls:
         """A new process has started."""
         self.is_complete = True
         self._served: list[tuple[Call, bytes]] = []
-        self._searches: dict[Callable[[], bool], None] = {}
-        """Each says whether a repetition would find a file that the first run did not."""
         self._seconds = self._bytes = 0.0
 
-    def served(self, call: Call, record: Record, has_other_effects: bool, finds_more: Callable[[], bool] | None) -> None:
+    def served(self, call: Call, record: Record, has_other_effects: bool) -> None:
         """Raises if a repetition has differed, or has not run."""
         self._seconds += record.seconds
         self._bytes += _CALL_BYTES + call.function.size + call.arguments.size + len(record.payload)
@@ -45,10 +42,8 @@ class EarlierCalls:
         self.is_complete &= not has_effects and self._seconds <= _MAX_SECONDS and self._bytes <= _MAX_BYTES
         if self.is_complete:
             self._served.append((dataclasses.replace(call, receiver=_NOBODY, repeats=0), record.payload))
-            self._searches.update({finds_more: None} if finds_more else {})
         else:
             self._served.clear()
-            self._searches.clear()
         if self._expected and self._expected.pop(call, None) != record.payload:
             raise self._lost("its earlier calls gave other results in the new one")
 
@@ -61,7 +56,7 @@ class EarlierCalls:
         if self.is_due_new_pool:
             self.is_due_new_pool = False
             self.clear()
-        if not self.is_complete or any(finds_more() for finds_more in self._searches):
+        if not self.is_complete:
             raise self._lost("its earlier calls cannot be repeated to restore its state")
         self._interruptions = self._interruptions + 1 if self._expected else 0
         if self._interruptions > MAX_REPEATS:

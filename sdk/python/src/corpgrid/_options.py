@@ -4,6 +4,7 @@ import math
 import os
 import re
 import sys
+import time
 import warnings
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field, replace
@@ -107,6 +108,7 @@ class Options:
     outputs: tuple[str, ...] | None = None
     cwd: Path = field(default_factory=Path.cwd)
     """To which `files` and `outputs` are relative."""
+    created_at: int = field(default_factory=time.time_ns, compare=False)
 
     def __post_init__(self) -> None:
         if self.max_workers is not None and self.max_workers <= 0:

@@ -17,8 +17,9 @@ from ._errors import RUN_MAIN_FIX, NotReproducibleError, StartError
 from ._file_set import upload_file_set, upload_times
 from ._files.inputs import Inputs
 from ._files.outputs import Outputs
-from ._files.project import InodeVersion, current_version
-from ._files.updates import upload_updates
+from ._files.project import InodeVersion, current_version, is_same_file
+from ._files.record import Miss
+from ._files.updates import upload_updates, watch_removals
 from ._options import INITIALIZER, Options
 from ._outcomes import ONE_WORKER_FIX
 from ._pickling import Packed, Packer, Reference, globals_of, pickle_whole
@@ -40,10 +41,13 @@ class Session:
             options = dataclasses.replace(options, initializer=pickle_whole(options.start, INITIALIZER, top))
         self.connection = connection = connect()
         self._options = options
+        self._started_at = time.time_ns()
         self.packer = Packer(lambda name, data: upload_file_set(connection, {name: data}, is_named_by_hash=True))
         self.outputs = Outputs(connection, options)
         self.packer.top = top
         self.inputs = Inputs(options.cwd, options.files, options.outputs)
+        self._removed = watch_removals() if options.is_single and options.outputs is not None else set[Path]()
+        """The program's attempts, because with `outputs` the worker has files that are not here."""
         job = options.job or {}
         self._changes = Changes({"PYTHONHASHSEED", *options.variables}, top)
         self._lock = threading.RLock()
@@ -59,7 +63,9 @@ class Session:
         self.default_system: str | None = None
         """The system that a grid of one machine uses in place of Linux, if the options leave it to the grid."""
         try:
-            self.inputs.find(must_exist=True)
+            self.inputs.named_files(must_exist=True)
+            if options.is_single and self.may_repeat:  # A miss may cost that worker its state.
+                self.inputs.add([Miss(options.cwd, "relative", False)], self.outputs.returned.has)
             self.count_workers()
             self.describe()
         except BaseException:
@@ -112,6 +118,10 @@ class Session:
             # A brace must not start a placeholder.
             self.spec["env"][CLIENT_PATHS_VARIABLE] = json.dumps(layout.mounts).replace("{", "\\u007b")
 
+    def forget_project(self) -> None:
+        """A detached map is recognized by its files, so it gets only those that the program has named."""
+        self.inputs = Inputs(self._options.cwd, self._options.files, self._options.outputs)
+
     def refresh(self, is_thorough: bool, is_idle: bool) -> bool:
         """Updates `settings`, and returns whether the workers' code or files are outdated.
 
@@ -141,8 +151,14 @@ class Session:
     def catch_up(self) -> bool:
         """Returns whether a sent file is outdated for the calls that wait. A new file needs no search, because a call reports its miss."""
         with self._lock:
-            is_due = self.has_unexamined_files or self._options.is_single
-            return is_due and self._examine_files(self._versions, is_idle=False)
+            return self.has_unexamined_files and self._examine_files(self._versions, is_idle=False)
+
+    def has_newer_files(self) -> bool:
+        """Whether the successor of a single worker would get a file that differs from what that worker's calls could have found."""
+        with self._lock:
+            unsent = self.inputs.next_paths() - self._versions.keys() - self.inputs.sent
+            is_new = any(path.exists() and path.stat().st_ctime_ns > self._started_at for path in unsent)
+            return self._examine_files(self._versions, is_idle=False) or is_new
 
     def updates(self) -> tuple[list[Update], list[Reference]]:
         """For the next shard of a single worker: the files that have changed, except by its own calls."""
@@ -153,15 +169,18 @@ class Session:
             if not self.has_unexamined_files:
                 return [], []
             self.has_unexamined_files = False
-            folders = [*self.inputs.add_new(self._versions), *self.inputs.folders()]
-            named = {*self.inputs.find(), *self._package_data}
-            earlier, self._versions = self._versions, _versions_of({*named, *folders, *self._versions})
+            new = [*self.inputs.add_new(self._versions), *self.inputs.folders()]
+            named = {*self.inputs.named_files(), *self._package_data}
+            earlier, self._versions = self._versions, _versions_of({*named, *new, *self._versions})
             changed = {path for path, version in self._versions.items() if version != earlier.get(path)}
             if outside := changed & self._unplaced:
                 message = f"The program has changed {min(outside)}, which the only worker cannot get without losing its state."
                 raise NotReproducibleError("NOT_SENT", message, fix=f"Keep that file below the working directory. {ONE_WORKER_FIX}")
-            edited = {path for path in changed if (old := earlier.get(path)) and (new := self._versions[path]) and old[1] == new[1]}
-            return upload_updates(self.connection, self.inputs, changed, edited, named)
+            edited = {path for path in changed if is_same_file(path, earlier.get(path), self._versions[path])}
+            removed = {self._removed.pop() for _ in range(len(self._removed))}
+            removed = {path for path in removed if self._options.cwd in path.parents and (path.is_dir() or not earlier.get(path))}
+            changed.update(path for path in self._versions if removed and not removed.isdisjoint([path, *path.parents]))
+            return upload_updates(self.connection, self.inputs, removed, changed, edited, named)
 
     def _examine_files(self, files: Iterable[Path], is_idle: bool) -> bool:
         self.has_unexamined_files = False

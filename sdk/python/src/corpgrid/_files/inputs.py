@@ -33,7 +33,7 @@ class Inputs:
         self._files = tuple(files)
         self._outputs = outputs
         self._added: frozenset[Path] = frozenset()
-        """The files and folders of the project, once a call has missed one."""
+        """The files and folders of the project, once a call has missed one, or for a single worker."""
         self._seen: dict[Path, set[str]] = {}
         """The names in the added folders."""
         self._room = _PROJECT_BYTES
@@ -56,7 +56,14 @@ class Inputs:
                 raise FileNotFoundError(f"files: nothing matches {given!r} in {self._cwd}")
             yield from (Path(os.path.normpath(self._cwd / each)) for each in found)
 
-    def find(self, must_exist: bool = False) -> list[Path]:
+    def find(self) -> list[Path]:
+        return sorted(self.named_files().union(filter(Path.is_file, self._added)))
+
+    def next_paths(self) -> set[Path]:
+        """The files, folders and stand-ins that the program or a miss has asked for."""
+        return {*self.named_files(), *self.folders(), *self._added, *self._listed}
+
+    def named_files(self, must_exist: bool = False) -> set[Path]:
         """A folder gives its files, except hidden ones, those that look like secrets, and links to folders."""
         found: set[Path] = set()
         exact = {Path(os.path.normpath(self._cwd / given)) for given in self._files}
@@ -69,7 +76,7 @@ class Inputs:
             for file in _below(path) if path.is_dir() else [path]:
                 if file.is_file() and not is_secret_file(file.relative_to(start).as_posix()):
                     found.add(file)
-        return sorted(found.union(self._replaceable(), filter(Path.is_file, self._added)))
+        return found.union(self._replaceable())
 
     def add(self, misses: Collection[Miss], was_returned: Callable[[Path], bool]) -> frozenset[Path]:
         """Adds the files that `corpgrid run` would send, and those that earlier calls have returned. Returns all that were ever added.
@@ -98,7 +105,7 @@ class Inputs:
         return self._added | self._linked() | self._listed.intersection(each.path for each in misses if each.is_listed)
 
     def add_new(self, known: Container[Path]) -> list[Path]:
-        """Adds what the program has made in the added folders, because a miss may cost a single worker its state. Returns the folders."""
+        """Adds and returns what the program has made in the added folders, because a miss may cost a single worker its state."""
         earlier, self._seen = self._seen, {folder: _names_in(folder) for folder in self._seen}
         new = [folder / name for folder, names in self._seen.items() for name in names - earlier[folder] if not is_of_tool(name)]
         new = [path for path in new if path.name[0] != "." and not path.is_symlink() and os.access(path, os.R_OK)]
@@ -109,9 +116,9 @@ class Inputs:
             if new and len(files) <= _PROJECT_FILES and len(below.folders) <= _MAX_FOLDERS and size <= self._room:
                 folders = [*filter(self._may_add, map(Path, below.folders))]
                 self._seen.update((folder, _names_in(folder)) for folder in folders)
-                self._added |= {*folders, *filter(self._may_add, files)}
+                self._added |= {*(added := [*folders, *filter(self._may_add, files)])}
                 self._room -= size
-                return folders
+                return added
         return []
 
     def _add_names(self, listed: set[Path]) -> None:

@@ -1,7 +1,6 @@
 """Finds the files of this machine that calls have missed, from their workers' reports and their sandboxes' records."""
 
 import contextlib
-import functools
 import glob
 import itertools
 import json
@@ -9,7 +8,6 @@ import os
 import re
 import subprocess
 import sys
-import time
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import Any, NamedTuple
@@ -23,6 +21,7 @@ from .._pickler import source_files
 from .._worker.files import digest_of
 from .._worker.messages import Outcome, Search
 from .._worker.patterns import found_by, has_wildcard, is_cache, is_home_cache, literal_start
+from .._worker.scan import birth_time
 from .local_disk import LocalDisk
 from .record import Miss, MissFinder, Origin, named, notes_on
 
@@ -74,8 +73,6 @@ class MissedFiles:
         self._records: tuple[int, Any] | None = None
         self.needs_new_workers = False
         self._has_failed = False
-        self.finds_more: Callable[[], bool] | None = None
-        """Whether the calls of the last `check` have looked for a file that has appeared since. None if they have looked for none."""
 
     def next_results(self) -> None:
         """The records that were read so far may lack the shards of these."""
@@ -83,7 +80,7 @@ class MissedFiles:
 
     def check(self, result: Mapping[str, Any], records: Sequence[Record], sent_at: float) -> list[GridError | None]:
         """For each call of a shard: `REPEAT`, the error that replaces its result, or None."""
-        device, self.finds_more = result.get("device"), None
+        device = result.get("device")
         if not any(record.report for record in records):
             return [self._spoiled.get(device)] * len(records)
         try:
@@ -94,8 +91,6 @@ class MissedFiles:
         self._explained.update(discarded)
         self._searched.clear()
         searched, recorded = [[*self._searched_for(report, sent_at)] for report in reports], self._recorded(result, sent_at)
-        known = {miss.path for miss in itertools.chain(recorded, *searched)}
-        self.finds_more = functools.partial(self._finds_more, result, reports, known)
         own = [[miss for miss in misses if not _has_stand_in(miss.path, discarded)] for misses in searched]
         reported = {miss.path for misses in own for miss in misses}
         shared = [miss for miss in recorded if miss.path not in reported]
@@ -109,15 +104,6 @@ class MissedFiles:
             self.needs_new_workers |= verdict is REPEAT or bool(self._spoiled)
             verdicts.append(verdict)
         return verdicts
-
-    def _finds_more(self, result: Mapping[str, Any], reports: list[_Report], known: set[Path]) -> bool:
-        self._searched.clear()
-        misses = [miss for report in reports for miss in self._searched_for(report, time.time())]
-        try:
-            misses += self._recorded(result, time.time())
-        except GridError:
-            return True
-        return any(miss.path not in known and miss.how not in ("created", "unsure") for miss in misses)
 
     def delivered(self, error: BaseException | None) -> None:
         """A call has ended, perhaps with an error that the sandbox caused."""
@@ -218,9 +204,16 @@ class MissedFiles:
             return OutputError("OUTPUT_REFUSED", message, fix=fix)
         return None
 
+    def _nameable(self, name: str) -> str:
+        """`files` must exist at the first call, so a later file is sent by its folder, unless that would leave it out."""
+        path = Path(name)
+        while path.name[:1] not in ("", ".") and birth_time(self._options.cwd / path) > self._options.created_at:
+            path = path.parent
+        return path.as_posix()
+
     def _error_for(self, misses: list[Miss], other_fix: str) -> GridError:
         names = {miss: Path(os.path.relpath(miss.path, self._options.cwd)).as_posix() for miss in misses}
-        public = [re.sub(r"(?<![^/])\.git/.*", ".git", name) for miss, name in names.items() if not miss.is_private]
+        public = [re.sub(r"(?<![^/])\.git/.*", ".git", self._nameable(name)) for miss, name in names.items() if not miss.is_private]
         # A pattern or a folder leaves out files that are hidden or look secret.
         advised = sorted(set(public) if len(public) <= _MAX_ADVISED else set(map(_pattern_for, public)))
         listed = json.dumps(advised, ensure_ascii=not "".join(advised).isprintable())

@@ -10,6 +10,7 @@ from collections.abc import Iterable, Mapping
 from pathlib import Path
 
 from .._program.secrets import is_secret_file
+from .._worker.scan import birth_time
 
 Version = tuple[int, int, int]
 """A file's size, mtime and ctime. The ctime shows an edit that has kept the others."""
@@ -66,6 +67,11 @@ def current_version(path: Path) -> InodeVersion | None:
         return ((0, 0, 0), 0) if stat.S_ISDIR(status.st_mode) else (version_of(status), status.st_ino)
     except OSError:
         return None
+
+
+def is_same_file(path: Path, before: InodeVersion | None, now: InodeVersion | None) -> bool:
+    """Linux gives a new file the inode of a removed one."""
+    return before is not None and now is not None and before[1] == now[1] and birth_time(path) <= before[0][2]
 
 
 def smallest(files: Mapping[str, Version], limit: int) -> Versions:

@@ -210,10 +210,9 @@ class Runner:
                 given = load(settings, files)
                 if self._state is None:
                     self.start(given, lambda: load_script(function, files))
-                elif given.state != self._state:
-                    # A pool's only worker keeps its state, and the settings, variables and arguments with which it has started.
-                    if not (shard.turn and self._calls and given.state.changes == self._state.changes):
-                        raise script_state.Outdated
+                # A pool's only worker keeps its state, and the settings, variables and arguments with which it has started.
+                elif given.state.changes != self._state.changes if shard.turn and self._calls else given.state != self._state:
+                    raise script_state.Outdated
                 if self._failed_start:
                     return self._failed_start
                 self._settings.follow(given)

@@ -12,6 +12,7 @@ _AT_FDCWD = -100
 _AT_SYMLINK_NOFOLLOW = 0x100
 _AT_EMPTY_PATH = 0x1000
 _STATX_MODE_MTIME_AND_SIZE = 0x243
+_STATX_BTIME = 0x800
 _STATX = struct.Struct("=28xH10xQ64xqI132x")
 
 Version = tuple[int, int, int]
@@ -44,6 +45,16 @@ def mode_of(path: str) -> int:
         return os.lstat(path).st_mode if os.path.lexists(path) else 0
     is_found = _statx(_AT_FDCWD, os.fsencode(path), _AT_SYMLINK_NOFOLLOW | _AT_EMPTY_PATH, _STATX_MODE_MTIME_AND_SIZE, _buffer) == 0
     return _STATX.unpack_from(_buffer)[0] if is_found else 0
+
+
+def birth_time(path: os.PathLike[str]) -> int:
+    """In nanoseconds. Zero if it is unknown, as outside Linux."""
+    if _statx is None:
+        return 0
+    buffer = ctypes.create_string_buffer(_STATX.size)  # The client calls it from several threads.
+    _statx(_AT_FDCWD, os.fsencode(path), 0, _STATX_BTIME, buffer)
+    seconds, nanoseconds = struct.unpack_from("=80xqI", buffer)
+    return int(seconds * 10**9 + nanoseconds)
 
 
 def exists_unrecorded(path: str) -> bool:
