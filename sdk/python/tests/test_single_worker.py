@@ -389,3 +389,19 @@ def test_an_open_file_does_not_show_a_new_one_that_has_got_its_inode() -> None:
         Path("feed").unlink()
         Path("feed").write_text("new")
         assert executor.submit(lambda: (vars(sys)["feed"].read(), Path("feed").read_text())).result() == ("old", "new")
+
+
+def test_a_link_that_a_call_has_made_stays_until_a_call_or_the_program_changes_it() -> None:
+    def step(number: int) -> str | None:
+        before = Path("latest/weights").read_text() if os.path.lexists("latest") else None
+        os.mkdir(str(number))
+        Path(f"{number}/weights").write_text(str(number))
+        Path("latest").unlink(missing_ok=True)
+        os.symlink(str(number), "latest")
+        return before
+
+    with corpgrid.Executor(1) as executor:
+        assert [executor.submit(step, number).result() for number in range(3)] == [None, "0", "1"]
+        os.remove("latest")
+        assert executor.submit(step, 3).result() is None
+    assert os.readlink("latest") == "3"

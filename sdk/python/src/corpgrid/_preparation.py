@@ -6,7 +6,7 @@ import pickle
 import sys
 import threading
 import time
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Container, Iterable
 from pathlib import Path
 from typing import Any
 
@@ -102,6 +102,7 @@ class Session:
             self._versions = _versions_of([*files.values(), *self._package_data, *self.inputs.names])
             self._unplaced = {*self._package_data} - {own[name] for _, names in layout.modules for name in names}
             self.outputs.versions.clear()
+            self.outputs.links.clear()
             bundles = upload_bundles(self.connection, files, links)
             versions = {name: version[0] for name, file in files.items() if (version := self._versions[file])}
             if versions:
@@ -171,12 +172,13 @@ class Session:
             self.has_unexamined_files = False
             new = [*self.inputs.add_new(self._versions), *self.inputs.folders()]
             named = {*self.inputs.named_files(), *self._package_data}
-            earlier, self._versions = self._versions, _versions_of({*named, *new, *self._versions})
+            earlier, self._versions = self._versions, _versions_of({*named, *new, *self._versions}, self.outputs.links)
             changed = {path for path, version in self._versions.items() if version != earlier.get(path)}
             if outside := changed & self._unplaced:
                 message = f"The program has changed {min(outside)}, which the only worker cannot get without losing its state."
                 raise NotReproducibleError("NOT_SENT", message, fix=f"Keep that file below the working directory. {ONE_WORKER_FIX}")
             edited = {path for path in changed if is_same_file(path, earlier.get(path), self._versions[path])}
+            self.outputs.links -= changed
             removed = {self._removed.pop() for _ in range(len(self._removed))}
             removed = {path for path in removed if self._options.cwd in path.parents and (path.is_dir() or not earlier.get(path))}
             changed.update(path for path in self._versions if removed and not removed.isdisjoint([path, *path.parents]))
@@ -227,5 +229,5 @@ def _private_mode(file: Path) -> int:
     return 0 if (mode := file.stat().st_mode) & 0o004 else mode & 0o777
 
 
-def _versions_of(files: Iterable[Path]) -> dict[Path, InodeVersion | None]:
-    return {file: current_version(file) for file in files}
+def _versions_of(files: Iterable[Path], links: Container[Path] = ()) -> dict[Path, InodeVersion | None]:
+    return {file: current_version(file, links) for file in files}

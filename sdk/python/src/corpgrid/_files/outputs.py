@@ -52,6 +52,8 @@ class Outputs:
         """When each file of a call was delivered."""
         self.versions: dict[Path, InodeVersion | None] = {}
         """Of the files and folders that a single worker has delivered, until the session takes them."""
+        self.links: set[Path] = set()
+        """Those that a single worker keeps. Their versions are their own, and not their targets'."""
         self._is_single = options.is_single
         self.returned = ReturnedFiles(options.cwd)
         self._stored = StoredNames().path_of
@@ -131,10 +133,12 @@ class Outputs:
                         self._write(name, data, *details.get(name, (0, 0)))
                 for folder in new:
                     (self._cwd / folder).chmod(_folder_mode(details[f"{folder.as_posix()}/"][0]))
+                self.links.update(self._cwd / self._stored(name) for name in links if self._is_single and self._patterns is None)
                 # The program may have written to a continued file meanwhile.
-                whole = (name for name in files.keys() - links if details.get(name, (0, 0))[0] != CONTINUED)
+                kept = files.keys() if self._patterns is None else files.keys() - links
+                whole = (name for name in kept if details.get(name, (0, 0))[0] != CONTINUED)
                 for path in [*folders, *(Path(self._stored(name.rstrip("/"))) for name in whole)] if self._is_single else ():
-                    self.versions[self._cwd / path] = current_version(self._cwd / path)
+                    self.versions[self._cwd / path] = current_version(self._cwd / path, self.links)
             except OSError as error:
                 raise _error(f"A file of a call cannot be written: {error}", None, written) from None
         if renamed := [f"{name} as {self._stored(name)}" for name in files if name[-1] != "/" and self._stored(name) != name]:
@@ -172,7 +176,7 @@ class Outputs:
         """A call may delete what it may replace, and a folder that is then empty."""
         path = self._cwd / self._stored(name)
         if _is_folder(path):
-            is_empty = deleted.issuperset(path.iterdir())
+            is_empty = {*path.iterdir()} <= deleted
             return None if is_empty else ("is a folder that was deleted, but has other files here", "Delete it in the program.")
         if not os.path.lexists(path) or self.returned.has(path) or name in (self._patterns or ()):
             return None

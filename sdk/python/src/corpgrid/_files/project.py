@@ -6,7 +6,7 @@ import itertools
 import os
 import re
 import stat
-from collections.abc import Iterable, Mapping
+from collections.abc import Container, Iterable, Mapping
 from pathlib import Path
 
 from .._program.secrets import is_secret_file
@@ -60,10 +60,10 @@ def version_of(status: os.stat_result) -> Version:
     return status.st_size, status.st_mtime_ns, status.st_ctime_ns
 
 
-def current_version(path: Path) -> InodeVersion | None:
-    """Zeros for a folder, and None if nothing is there."""
+def current_version(path: Path, links: Container[Path] = ()) -> InodeVersion | None:
+    """Zeros for a folder, and None if nothing is there. It does not follow the `links`."""
     try:
-        status = path.stat()
+        status = os.stat(path, follow_symlinks=path not in links)
         return ((0, 0, 0), 0) if stat.S_ISDIR(status.st_mode) else (version_of(status), status.st_ino)
     except OSError:
         return None

@@ -335,7 +335,8 @@ class WorkFolder:
         """The payload of `Outcome.FILES`. Without `is_whole`, it looks only for `outputs`. A cache counts if the `result` names it.
 
         Removes the new ones, so that what a call finds does not depend on the calls that its worker ran before. A single worker `keeps`
-        them instead, except links. Its scans grow with each output, so if it `is_hurried`, it looks only at what Python code has written.
+        them instead, except links that `outputs` might follow. Its scans grow with each output, so if it `is_hurried`, it looks only at
+        what Python code has written.
         """
         self._flush()
         starts: dict[str, str] = {}
@@ -375,7 +376,7 @@ class WorkFolder:
         contents = {self._name_of(path): self._content_of(path) for path in sorted(found) if is_small}
         kept = next(filter(None, map(paths.worker_path_in, contents.values())), None)
         if keeps and is_small and not kept:
-            self._keep({path for path in found | folders if not stat.S_ISLNK(changed[path][2])})
+            self._keep({path for path in found | folders if self.patterns is None or not stat.S_ISLNK(changed[path][2])})
         # What is still written to a removed file would be lost.
         for path in (removed := remove_unless_open(found - self._sent - background.held_open(found))):
             del self._known[path]
