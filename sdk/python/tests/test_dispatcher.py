@@ -99,7 +99,8 @@ class Grid:
 
 
 @pytest.fixture
-def grid(monkeypatch: pytest.MonkeyPatch) -> Grid:
+def grid(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Grid:
+    monkeypatch.chdir(tmp_path)
     grid = Grid()
     monkeypatch.setattr("corpgrid._executor.Connection", lambda *_: grid)
     spec: dict[str, Any] = {"run": [], "bundles": []}

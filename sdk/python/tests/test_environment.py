@@ -407,3 +407,9 @@ def test_an_unsent_package_is_listed_without_its_description_and_passwords(clien
         b"requires-dist: tax @ https://example.org/tax\n",
         ".unsent/pay_roll-1.0.dist-info/entry_points.txt": b"[rules]\nvat = pay",
     }
+
+
+def test_the_reason_for_a_package_that_was_built_from_source_names_an_option_that_sends_it(client: Client) -> None:
+    client.install("fastjson", tag="linux_x86_64")
+    assert 'Executor(pip=["fastjson==1.0"])' in client.plan("import fastjson")["absent"]["fastjson"]
+    assert client.plan("import fastjson", pip=("fastjson==1.0",))["request"]["pip"] == ["fastjson==1.0"]

@@ -122,7 +122,7 @@ def test_a_miss_that_cannot_be_repaired_raises_with_the_fix() -> None:
 
 
 @pytest.mark.slow
-def test_a_miss_does_not_start_the_state_of_a_single_worker_again() -> None:
+def test_a_miss_does_not_start_the_state_of_a_single_worker_again(monkeypatch: pytest.MonkeyPatch) -> None:
     def count(name: str, how: str = "") -> tuple[int, str]:
         vars(sys)["count"] = vars(sys).get("count", 0) + 1
         if how == "prints":
@@ -137,6 +137,8 @@ def test_a_miss_does_not_start_the_state_of_a_single_worker_again() -> None:
             return future.exception() or future.result()
 
     write({"a": "text"})
+    assert third(1, "prints") == (3, "text")
+    monkeypatch.setattr("corpgrid._files.inputs._PROJECT_BYTES", 1)
     assert third(1) == (3, "text")
     assert 'files=["a"]' in third(1, "prints").fix
     assert "gave other results" in third(1, "is random").message
@@ -268,7 +270,7 @@ def test_empty_folders_modes_and_times_arrive() -> None:
 def test_links_arrive_as_links_also_in_a_second_run() -> None:
     write({"sent": "mine"})
     for name in ("one", "two"):
-        assert run(os.system, f"mkdir {name}; echo {name} > {name}/a; ln -s {name} latest; ln -s ../sent {name}/b", files="sent") == 0
+        assert run(os.system, f"mkdir {name}; echo {name} > {name}/a; ln -sfn {name} latest; ln -s ../sent {name}/b", files="sent") == 0
         assert [os.readlink("latest"), os.readlink(f"{name}/b")] == [name, "../sent"]
     assert run(read_or_default, "latest/a") == "two\n"
     assert "would replace" in str(run(write, {"two/b": "other"}))
@@ -279,7 +281,7 @@ def test_links_arrive_as_links_also_in_a_second_run() -> None:
 @pytest.mark.parametrize("target", [".", "..", "/etc/passwd", "private", "private/a", "nowhere", "out/../private"])
 def test_an_untrusted_device_links_only_to_what_it_has_had(target: str) -> None:
     write({"private/a": ""})
-    assert "not trusted" in str(run(lambda: write({"out/a": ""}) or os.symlink(target, "link")))
+    assert "not trusted" in str(run(lambda: write({"out/a": ""}) or os.symlink(target, "link"), max_tasks_per_child=1))
     assert os.listdir() == ["private"]
 
 

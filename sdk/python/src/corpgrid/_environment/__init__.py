@@ -165,10 +165,10 @@ def make_plan(
         why = missing.get(package, "the program did not import it when the job started")
         if package.is_pure:
             fix = f'Name it: Executor(pip=["{package.name}"])'
+        elif package in private:
+            fix = "A stranger may own its name on PyPI; see docs/programs/python-environment.md"
         elif selector.may_be_private(package):
-            fix = (
-                f'A stranger may own its name on PyPI. If the grid\'s index has this very package, add Executor(pip=["{pip_pin(package)}"])'
-            )
+            fix = f'A stranger may own its name on PyPI. If you know that it is public, add Executor(pip=["{pip_pin(package)}"])'
         else:
             fix = f'Name it: Executor(pip=["{pip_pin(package)}"])'
         note = f"{package.name} was not sent to the workers: {why}. {fix}."
