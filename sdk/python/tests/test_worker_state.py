@@ -539,7 +539,7 @@ def test_an_unguarded_script_brings_the_settings_of_common_libraries(tmp_path: P
         def look():
             numbers = float((mp.mpf(10) ** 20 + 2) - mp.mpf(10) ** 20), str(decimal.Decimal(1) / 3)
             return *numbers, pandas.Series([1.234]).to_string(index=False), sklearn.get_config()["transform_output"]
-        with grid() as pool:
+        with grid(2) as pool:
             print(*pool.submit(look).result())
             mp.dps = decimal.getcontext().prec = 30
             pandas.set_option("display.float_format", lambda number: f"{number:.1f}")
