@@ -295,7 +295,7 @@ FILES = {
     ),
     "equal outputs of two calls": Program(f"{SAVE}\nwith Executor(outputs='*.txt') as pool: list(pool.map(save, ['a.txt'] * 2))"),
     "different outputs of two calls": Program(
-        f"{SAVE}\nimport concurrent.futures\ngate = concurrent.futures.Future()\nwith Executor() as pool:\n"
+        f"{SAVE}\nimport concurrent.futures\ngate = concurrent.futures.Future()\nwith Executor(max_tasks_per_child=1) as pool:\n"
         "    calls = [pool.submit(lambda text, _: save('a.txt', text), text, gate) for text in 'xy']\n"
         "    gate.set_result(0), [call.result() for call in calls]",
         differs="also written by another call",
