@@ -102,7 +102,7 @@ class Outputs:
                     if name in links:
                         problem = problem or self._problem_of_link(name, os.fsdecode(data), written, sent, device)
                     elif mode == DELETED:
-                        problem = problem or self._problem_of_deletion(name.rstrip("/"), deleted)
+                        problem = problem or self._problem_of_deletion(name.rstrip("/"), deleted, bases.get(name), since)
                     elif mode == CONTINUED:
                         is_open = problem or descriptors_of([str(self._cwd / name)], only_writing=True)
                         problem = problem if is_open else ("was opened above the guard, and is closed here", "Open it in the call.")
@@ -172,14 +172,21 @@ class Outputs:
             return "can be written by everyone, and that device is not trusted", f"Give it another mode, or {_TRUST}"
         return None
 
-    def _problem_of_deletion(self, name: str, deleted: Set[Path]) -> tuple[str, str] | None:
+    def _problem_of_deletion(self, name: str, deleted: Set[Path], base: object, since: float) -> tuple[str, str] | None:
         """A call may delete what it may replace, and a folder that is then empty."""
         path = self._cwd / self._stored(name)
         if _is_folder(path):
             is_empty = {*path.iterdir()} <= deleted
             return None if is_empty else ("is a folder that was deleted, but has other files here", "Delete it in the program.")
-        if not os.path.lexists(path) or self.returned.has(path) or name in (self._patterns or ()):
+        if not os.path.lexists(path):
             return None
+        present = hashlib.sha256(os.fsencode(os.readlink(path))).digest() if path in self.links or not path.is_file() else digest_of(path)
+        if present != base and path in self.written and self.written[path] >= since:
+            return "was deleted, but was also written by another call", "Give each call a file of its own."
+        if self.returned.has(path):
+            return None
+        if name in (self._patterns or ()):
+            return None if present == base else ("was deleted without the present content of your file", "Delete it in the program.")
         return "was deleted, but is a file of yours", f"Delete it in the program, or name it exactly: outputs=[{json.dumps(name)}]."
 
     def _problem_of_mode(self, name: str, mode: int) -> tuple[str, str] | None:
@@ -279,6 +286,7 @@ class Outputs:
             replace(temporary, path)
         finally:
             temporary.unlink(missing_ok=True)
+        self.written[path] = time.time()
         if is_returned:
             self.returned.add(path, link_digest(target))
 

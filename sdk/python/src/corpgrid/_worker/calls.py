@@ -127,6 +127,7 @@ class Runner:
         self._settings.start(settings)
         with self._settings.loading():
             load_globals()
+        self._folder.discard_deletions()
         if self._initializer:
             try:
                 with self._settings.loading():

@@ -17,6 +17,7 @@ import stat
 import sys
 import tempfile
 import time
+import traceback
 import types
 import weakref
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
@@ -81,6 +82,10 @@ def _must_be_new() -> bool:
     return True
 
 
+def _is_importing() -> bool:
+    return any(frame.f_code.co_filename == "<frozen importlib._bootstrap>" for frame, _ in traceback.walk_stack(None))
+
+
 def _import_own_modules(modules: Sequence[str], folder: str) -> None:
     """From their place among the client's files, beside which they may look for data."""
     for name in modules:
@@ -138,6 +143,10 @@ class WorkFolder:
         """The open files that may be outputs."""
         self._strays: list[str] = []
         self._discarded: dict[str, bytes] = {}
+        self._ignored: set[str] = set()
+        """The written files that a scan has found, and that have not arrived."""
+        self._has_removed = False
+        """Whether Python code has removed or renamed a sent path since the last whole scan."""
         self._is_updating = False
         self._known = self._scan_all()
         self.discard_writes()
@@ -164,6 +173,8 @@ class WorkFolder:
         self._exclusive.clear()
         self._private.clear()
         self._sent = set(self._known)
+        self._start_has_removed = False
+        """Whether the initializer or an import in a call has removed a sent path. Each new worker would do that again."""
         self._modes = {folder: mode_of(folder) for folder in self._folders_of(self._sent)}
         """Of the sent folders, and zero for one whose mode the call has set."""
         self._digests: dict[str, bytes] = {}
@@ -186,9 +197,16 @@ class WorkFolder:
         for path in self.written:
             self._known.update(scan(path))
         self._discard(list(self.written))
+        self.discard_deletions()
         self.written.clear()
         self._exclusive.clear()
         self._private.clear()
+
+    def discard_deletions(self) -> None:
+        """After imports, which the client has run too."""
+        for path in self._gone():
+            self._forget(path.removesuffix(os.sep), self._name_of(path))
+        self._start_has_removed = False
 
     def _discard(self, files: list[str]) -> None:
         """A file that was used before it was written stands for the client's only if that has the same content. A log is not compared."""
@@ -211,6 +229,7 @@ class WorkFolder:
     def keep_files(self) -> None:
         """After the initializer, whose files all calls need. Those outside the working directory are downloads, and no results."""
         self._private.clear()
+        self._start_has_removed = bool(self._gone())
         self._sent.update(now := self._scan_all())
         self._known.update({path: version for path, version in now.items() if not path.startswith(os.path.join(self._cwd, ""))})
 
@@ -228,6 +247,7 @@ class WorkFolder:
                 os.remove(path)
                 self._continued.pop(path, None)
             self._forget(path, name)
+            self._stand_ins.pop(path, None)
             if not mode:
                 if exists_unrecorded(os.path.dirname(path)):
                     self._known[os.path.join(os.path.dirname(path), "")] = FOLDER
@@ -268,6 +288,8 @@ class WorkFolder:
                     self._exclusive.append(glob.escape(self._name_of(os.fsdecode(args[0]))))
                 if event == "os.chmod" and is_own_caller("os", "pathlib", "corpgrid") and os.path.isdir(args[0]):
                     self._modes[os.path.abspath(os.fsdecode(args[0]))] = 0
+                if event in _CHANGES and event != "os.chmod":
+                    self._note_removal(os.path.abspath(os.fsdecode(args[0])))
                 self._note_write(os.fsdecode(args[_NEW_PATHS.get(event, 0)]), is_new=event in _NEW_PATHS)
         elif event in background.STARTS:
             background.has_started = True
@@ -292,6 +314,11 @@ class WorkFolder:
                 is_source = path.endswith(".py") and not self._is_inside(path)
                 if keeps and path not in self._known and not is_source and not os.access(path, os.F_OK):
                     self._note_missing(given, is_check=not args[2] & _WRITES)
+
+    def _note_removal(self, path: str) -> None:
+        if path in self._sent or path in self._modes:
+            self._has_removed = True
+            self._start_has_removed |= _is_importing()
 
     def _open_stand_in(self, path: str, flags: int) -> None:
         if flags & os.O_TRUNC and sys.platform != "win32":
@@ -340,6 +367,7 @@ class WorkFolder:
         """
         self._flush()
         starts: dict[str, str] = {}
+        is_hurried = is_hurried and not self._has_removed  # Both halves of a renaming arrive together, or neither does.
         if is_hurried and not self._private and all(self._is_in_sent_folder(p) or os.path.dirname(p) in self.written for p in self.written):
             is_whole = False
             now = dict(each for path in filter(self._is_in_sent_folder, self.written) if path not in self._modes for each in scan(path))
@@ -353,7 +381,6 @@ class WorkFolder:
         else:
             now = self._scan_all() if is_whole else {}
             self._strays += [path for path in self._private if os.path.isfile(path)]
-        deleted = self._take_deleted(now, tuple(starts) if self.patterns is not None else ("",)) if is_whole else []
         changed = {path: version for path, version in now.items() if self._known.get(path) != version}
         found = {path for path in changed if not path.endswith(os.sep) and self._is_output(path, result)}
         if self._stand_ins:  # The call has moved or touched these, without having their content.
@@ -364,6 +391,10 @@ class WorkFolder:
             }
             self._exclusive += [glob.escape(self._name_of(path)) for path in unread.values()]
             found -= unread.keys()
+        self._ignored.update(changed)
+        self._ignored -= found
+        scanned = "" if self.patterns is None else tuple(starts)
+        deleted, refusal = self._take_deleted(self._gone(now, scanned), found) if is_whole else ({}, None)
         folders = {path for path in changed if path.endswith(os.sep) and self._is_output_folder(path)}
         details = self._details_of({path: changed[path] for path in found | folders})
         modes = self._take_modes() if is_whole else {}
@@ -375,7 +406,7 @@ class WorkFolder:
         is_small = sum(changed[path][1] - self._continued.get(path, 0) for path in found) <= limit
         contents = {self._name_of(path): self._content_of(path) for path in sorted(found) if is_small}
         kept = next(filter(None, map(paths.worker_path_in, contents.values())), None)
-        if keeps and is_small and not kept:
+        if keeps and is_small and not kept and not refusal:
             self._keep({path for path in found | folders if self.patterns is None or not stat.S_ISLNK(changed[path][2])})
         # What is still written to a removed file would be lost.
         for path in (removed := remove_unless_open(found - self._sent - background.held_open(found))):
@@ -388,29 +419,52 @@ class WorkFolder:
         if kept:
             message = f"A binary file of the call contains the worker's path {kept}, which cannot be translated there."
             raise OutputError("OUTPUT_REFUSED", message, fix="Pass and store relative paths.")
-        bases = {name: digest for name, digest in self._digests.items() if name in contents}
+        if refusal:
+            raise refusal
+        bases = deleted | {name: digest for name, digest in self._digests.items() if name in contents}
         self._digests.update((name, hashlib.sha256(contents[name]).digest()) for name in map(self._name_of, found - removed))
         contents |= dict.fromkeys([*deleted, *modes, *(f"{self._name_of(path)}/" for path in folders)], b"")
         return contents, bases, [*updated, *modes], details | modes | dict.fromkeys(deleted, (DELETED, 0))
 
-    def _take_deleted(self, found: Mapping[str, Version], starts: tuple[str, ...]) -> list[str]:
-        """The names of the sent files and folders that are gone, if that change is an output."""
-        missing = (self._sent - found.keys()).union(folder + os.sep for folder in self._modes)
-        names = []
-        for path in [path for path in missing if path.startswith(starts) and not mode_of(path)]:
+    def _gone(self, found: Iterable[str] = (), starts: str | tuple[str, ...] = "") -> list[str]:
+        """The sent files and folders that no longer exist. Those that a scan has `found` need no check."""
+        missing = self._sent.difference(found).union(folder + os.sep for folder in self._modes)
+        return [path for path in missing if path.startswith(starts) and not mode_of(path)]
+
+    def _take_deleted(self, gone: list[str], outputs: set[str]) -> tuple[dict[str, bytes], OutputError | None]:
+        """The deletions that are outputs, by name and with the earlier hashes, and the reason why they must not arrive."""
+        deleted, versions = {}, set[Version | None]()
+        for path in gone:
             name = self._name_of(path)
-            self._forget(path.removesuffix(os.sep), name)
             if self.patterns is None and (os.path.isabs(name) or name.startswith("../")):
                 self._strays += [] if self._is_cache(path) else [name]
             elif not self._is_cache(path) if self.patterns is None else any(matches(pattern, name) for pattern in self.patterns):
-                names.append(f"{name}/" if path.endswith(os.sep) else name)
-        return names
+                deleted[f"{name}/" if path.endswith(os.sep) else name] = self._digests.get(name, b"")
+                versions.add(self._known.get(path))
+            self._forget(path.removesuffix(os.sep), name)
+        refusal = self._refusal_of(min(deleted), versions, outputs) if deleted else None
+        self._has_removed = self._start_has_removed = False
+        return deleted, refusal
+
+    def _refusal_of(self, deleted: str, versions: set[Version | None], outputs: set[str]) -> OutputError | None:
+        """A file that stays here may be the only copy of a deleted one. Without `outputs`, only a moved one counts, as in a cache."""
+        if self._start_has_removed:
+            message = f"The initializer or an import has deleted {deleted}, and each new worker would do that again."
+            return OutputError("OUTPUT_REFUSED", message, fix="Delete it in the program.")
+        for path, version in self._scan_all().items():
+            stays = path not in outputs and (path in self._ignored or self._known.get(path) != version)
+            if stays and version != FOLDER and (self.patterns is not None or version in versions):
+                message = f"The call has deleted {deleted}, but {self._name_of(path)} would stay on its worker, and may be the only copy."
+                return OutputError("OUTPUT_REFUSED", message, fix="Add that file to outputs=, or remove it in the call.")
+        return None
 
     def _forget(self, path: str, name: str) -> None:
-        for known in (self._known, self._stand_ins, self._modes):
+        """A stand-in stays known, because a call may have moved it."""
+        for known in (self._known, self._modes):
             known.pop(path, None)
         self._known.pop(path + os.sep, None)
         self._digests.pop(name, None)
+        self._ignored.discard(path)
         self._sent -= {path, path + os.sep}
 
     def _is_in_sent_folder(self, path: str) -> bool:
