@@ -368,18 +368,10 @@ def test_the_advice_for_a_file_that_the_program_writes_later_works() -> None:
     assert attempt("data/two/input", files=["data"]) == "text"
 
 
-@pytest.mark.parametrize("removed", ["cache/a", "cache"])
-def test_the_program_removes_a_file_that_only_the_worker_has(removed: str) -> None:
-    def work() -> bool:
-        os.makedirs("cache", exist_ok=True)
-        had = os.path.exists("cache/a")
-        Path("cache/a").touch()
-        return had
-
+def test_the_program_gets_no_audit_hook(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.delattr(sys, "addaudithook")
     with corpgrid.Executor(1, outputs="out") as executor:
-        assert [executor.submit(work).result() for _ in range(2)] == [False, True]
-        shutil.rmtree(removed, ignore_errors=True) if removed == "cache" else Path(removed).unlink(missing_ok=True)
-        assert [executor.submit(work).result() for _ in range(2)] == [False, True]
+        assert executor.submit(int).result() == 0
 
 
 def test_an_open_file_does_not_show_a_new_one_that_has_got_its_inode() -> None:

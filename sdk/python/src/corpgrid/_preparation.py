@@ -19,7 +19,7 @@ from ._files.inputs import Inputs
 from ._files.outputs import Outputs
 from ._files.project import InodeVersion, current_version, is_same_file
 from ._files.record import Miss
-from ._files.updates import upload_updates, watch_removals
+from ._files.updates import upload_updates
 from ._options import INITIALIZER, Options
 from ._outcomes import ONE_WORKER_FIX
 from ._pickling import Packed, Packer, Reference, globals_of, pickle_whole
@@ -46,8 +46,6 @@ class Session:
         self.outputs = Outputs(connection, options)
         self.packer.top = top
         self.inputs = Inputs(options.cwd, options.files, options.outputs)
-        self._removed = watch_removals() if options.is_single and options.outputs is not None else set[Path]()
-        """The program's attempts, because with `outputs` the worker has files that are not here."""
         job = options.job or {}
         self._changes = Changes({"PYTHONHASHSEED", *options.variables}, top)
         self._lock = threading.RLock()
@@ -179,10 +177,7 @@ class Session:
                 raise NotReproducibleError("NOT_SENT", message, fix=f"Keep that file below the working directory. {ONE_WORKER_FIX}")
             edited = {path for path in changed if is_same_file(path, earlier.get(path), self._versions[path])}
             self.outputs.links -= changed
-            removed = {self._removed.pop() for _ in range(len(self._removed))}
-            removed = {path for path in removed if self._options.cwd in path.parents and (path.is_dir() or not earlier.get(path))}
-            changed.update(path for path in self._versions if removed and not removed.isdisjoint([path, *path.parents]))
-            return upload_updates(self.connection, self.inputs, removed, changed, edited, named)
+            return upload_updates(self.connection, self.inputs, changed, edited, named)
 
     def _examine_files(self, files: Iterable[Path], is_idle: bool) -> bool:
         self.has_unexamined_files = False
