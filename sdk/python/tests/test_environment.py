@@ -397,14 +397,16 @@ def test_the_agents_scripts_have_the_syntax_of_python_3_10(script: str) -> None:
     subprocess.run([SYSTEM_PYTHON, "-c", parse, SOURCE.parents[3] / "agent" / script], check=True)
 
 
-def test_an_unsent_package_is_listed_without_its_description_and_passwords(client: Client) -> None:
-    client.install("pay-roll", "Requires-Dist: tax @ https://me:secret@example.org/tax", "", "Description", files=["pay.py"], **FOLDER)
+def test_an_unsent_package_is_listed_without_its_descriptions_and_urls(client: Client) -> None:
+    needs = ["Requires-Dist: tax[eu] @ https://me:secret@example.org/tax?token=1 ; extra == 'vat'", "Requires-Dist: rates>=2"]
+    headers = ["Metadata-Version: 2.1", "Summary: Layoffs", "Author-email: ann@example.org", "Provides-Extra: vat", *needs]
+    client.install("pay-roll", *headers, "", "Description", files=["pay.py"], **FOLDER)
     client.write({"entry_points.txt": "[rules]\nvat = pay"}, client.site / "pay-roll-1.0.dist-info")
     before = "from corpgrid._environment import _metadata_of\nopen('listed', 'w').write(repr(_metadata_of(make_plan([], []).unsent)))"
     client.plan(before=before)
     assert ast.literal_eval((client.project / "listed").read_text()) == {
-        ".unsent/pay_roll-1.0.dist-info/METADATA": b"name: pay-roll\nversion: 1.0\nhome-page: https://example.org\n"
-        b"requires-dist: tax @ https://example.org/tax\n",
+        ".unsent/pay_roll-1.0.dist-info/METADATA": b"metadata-version: 2.1\nname: pay-roll\nversion: 1.0\nprovides-extra: vat\n"
+        b'requires-dist: tax[eu]; extra == "vat"\nrequires-dist: rates>=2\n',
         ".unsent/pay_roll-1.0.dist-info/entry_points.txt": b"[rules]\nvat = pay",
     }
 

@@ -26,6 +26,7 @@ from .requirements import read_conda, read_pip
 from .reuse import built_environments, bytecode_of
 from .selection import Selector, conda_pin, never, pip_pin
 
+_LISTED_HEADERS = ("metadata-version", "name", "version", "provides-extra")
 _PACKAGES = ".packages"
 _NOTEBOOK_TOOLS = ("ipykernel", "ipython", "debugpy", "matplotlib-inline", "pytest")
 
@@ -181,14 +182,22 @@ def make_plan(
 
 
 def _metadata_of(unsent: Iterable[Package]) -> dict[str, bytes]:
-    """A library that looks for plugins then finds these packages, and the worker sees their import fail. A URL may hold a password."""
+    """A library that looks for plugins then finds these packages, and the worker sees their import fail."""
     files = {}
     for package in unsent:
         folder = f"{UNSENT}/{package.name.replace('-', '_')}-{package.version}.dist-info"
-        headers = "".join(f"{name}: {value}\n" for name, values in package.headers.items() for value in values)
-        files[f"{folder}/METADATA"] = re.sub(r"(?<=://)[^/\s]*@", "", headers).encode()
+        headers = [f"{name}: {value}\n" for name in _LISTED_HEADERS for value in package.headers.get(name, ())]
+        headers += [f"requires-dist: {_without_url(each)}\n" for each in package.requirements]
+        files[f"{folder}/METADATA"] = "".join(headers).encode()
         files |= {f"{folder}/{name}": text.encode() for name in ("entry_points.txt", "top_level.txt") if (text := package.text(name))}
     return files
+
+
+def _without_url(requirement: Requirement) -> Requirement:
+    """A URL may hold a password or a token."""
+    public = Requirement(str(requirement))
+    public.url = None
+    return public
 
 
 def package_request(
