@@ -368,6 +368,19 @@ def test_the_advice_for_a_file_that_the_program_writes_later_works() -> None:
     assert attempt("data/two/input", files=["data"]) == "text"
 
 
+@pytest.mark.parametrize(("name", "advised"), [("late", "late"), ("../late", "../late"), ("new/late", "new")])
+def test_the_advice_for_a_later_file_does_not_send_the_project_or_its_parent(
+    monkeypatch: pytest.MonkeyPatch, name: str, advised: str
+) -> None:
+    Path("project").mkdir()
+    monkeypatch.chdir("project")
+    with corpgrid.Executor(1, job={"network": {"allow": ["example.com"]}}) as executor:
+        executor.submit(int).result()
+        Path(name).parent.mkdir(exist_ok=True)
+        Path(name).touch()
+        assert f'files=["{advised}"]). Create {advised} before the executor.' in str(executor.submit(Path(name).read_text).exception())
+
+
 def test_the_program_gets_no_audit_hook(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.delattr(sys, "addaudithook")
     with corpgrid.Executor(1, outputs="out") as executor:

@@ -204,10 +204,13 @@ class MissedFiles:
             return OutputError("OUTPUT_REFUSED", message, fix=fix)
         return None
 
+    def _is_late(self, path: str | Path) -> bool:
+        return birth_time(self._options.cwd / path) > self._options.created_at
+
     def _nameable(self, name: str) -> str:
-        """`files` must exist at the first call, so a later file is sent by its folder, unless that would leave it out."""
+        """`files` must exist at the first call, so a later file is sent by its folder, if that is below the working directory."""
         path = Path(name)
-        while path.name[:1] not in ("", ".") and birth_time(self._options.cwd / path) > self._options.created_at:
+        while len(path.parts) > 1 and path.parts[0] != ".." and path.name[0] != "." and self._is_late(path):
             path = path.parent
         return path.as_posix()
 
@@ -218,7 +221,8 @@ class MissedFiles:
         advised = sorted(set(public) if len(public) <= _MAX_ADVISED else set(map(_pattern_for, public)))
         listed = json.dumps(advised, ensure_ascii=not "".join(advised).isprintable())
         path = ", and open them by these relative paths" if any(miss.how in ("absolute", "home") for miss in misses) else ""
-        fix = f"To send your files, add Executor(files={listed}){path}.{other_fix}"
+        create = f" Create {named(late)} before the executor." if (late := sorted(filter(self._is_late, {*public}))) else ""
+        fix = f"To send your files, add Executor(files={listed}){path}.{create}{other_fix}"
         if not public:
             fix = 'Such a file may hold secrets. If the call needs one, use Executor(job={"secrets": [...]}).'
         return NotReproducibleError("NOT_SENT", f"A call found no {named(names.values())} on its worker.", path="files", fix=fix)
