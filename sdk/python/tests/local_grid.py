@@ -140,6 +140,9 @@ class LocalGrid:
         self.uploaded += len(data := b"".join(parts))
         return self._store(data)
 
+    def find_missing(self, names: list[str]) -> set[str]:
+        return {*names} - self._objects.keys()
+
     def upload_all(self, contents: Any) -> None:
         for content in contents:
             self.upload_parts(content._parts)

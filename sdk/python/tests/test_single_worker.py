@@ -14,6 +14,7 @@ from collections.abc import Callable, Iterator
 from concurrent.futures import Future
 from pathlib import Path
 from typing import Any
+from unittest.mock import Mock
 
 import cloudpickle
 import pytest
@@ -240,7 +241,7 @@ def test_calls_are_not_repeated_with_a_file_that_they_did_not_find(search: Calla
 
 
 def test_calls_are_repeated_with_an_old_file_of_a_project_that_is_too_large_to_send(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("corpgrid._files.inputs._PROJECT_BYTES", 1)
+    monkeypatch.setattr("corpgrid._files.inputs._SMALL_BYTES", 1)
     Path("old").write_text("text")
     with corpgrid.Executor(1) as executor:
         executor.submit(count, lambda: os.path.exists("other")).result()
@@ -379,6 +380,79 @@ def test_the_advice_for_a_later_file_does_not_send_the_project_or_its_parent(
         Path(name).parent.mkdir(exist_ok=True)
         Path(name).touch()
         assert f'files=["{advised}"]). Create {advised} before the executor.' in str(executor.submit(Path(name).read_text).exception())
+
+
+@pytest.mark.parametrize("excess", [0, 1])
+@pytest.mark.parametrize(("limit", "size"), [("_SMALL_FILES", 2), ("_SMALL_BYTES", 8)])
+def test_only_a_small_project_is_sent_before_a_miss(monkeypatch: pytest.MonkeyPatch, limit: str, size: int, excess: int) -> None:
+    monkeypatch.setattr(f"corpgrid._files.inputs.{limit}", size - excess)
+    for name in "ab":
+        Path(name).write_text("text")
+    with corpgrid.Executor(1) as executor:
+        executor.submit(print, "once").result()
+        assert ("found no a" in str(executor.submit(Path("a").read_text).exception())) == bool(excess)
+
+
+def test_the_project_is_not_sent_with_named_files(grid: LocalGrid) -> None:
+    Path("a").touch()
+    Path("b").write_bytes(bytes(2**20))
+    with corpgrid.Executor(1, files="a") as executor:
+        executor.submit(int).result()
+    assert grid.uploaded < 2**20
+
+
+@pytest.mark.parametrize(("name", "is_early"), [("log", True), ("log", False), ("new/log", False)])
+def test_a_file_that_the_program_has_open_is_neither_sent_nor_costs_the_state(grid: LocalGrid, name: str, is_early: bool) -> None:
+    with corpgrid.Executor(1) as executor:
+        first = 1 if is_early else executor.submit(count).result()[0] + 1
+        Path(name).parent.mkdir(exist_ok=True)
+        with open(name, "wb", buffering=0) as log:
+            for number in range(first, first + 3):
+                log.write(bytes(2**20))
+                assert executor.submit(count).result() == (number, 0)
+                if name == "log" and number == first:  # A new folder is a change that a repetition could see.
+                    grid.replace_workers()
+        assert grid.uploaded < 2**20
+        assert executor.submit(os.path.getsize, name).result() == 3 * 2**20
+
+
+@pytest.mark.parametrize("is_held", [False, True])
+@pytest.mark.parametrize("excess", [0, 1])
+def test_a_growing_file_is_not_sent_without_limit(monkeypatch: pytest.MonkeyPatch, excess: int, is_held: bool) -> None:
+    monkeypatch.setattr("corpgrid._files.inputs._PROJECT_BYTES", 6 - excess)
+    Path("results").touch()
+    with corpgrid.Executor(1) as executor:
+        executor.submit(lambda: vars(sys).update(held=is_held and Path("results").open())).result()  # noqa: SIM115
+        for text in ("a", "ab", "abc"):
+            Path("results").write_text(text)
+            future = executor.submit(lambda: vars(sys)["held"].read() if is_held else Path("results").read_text())
+            if excess and text == "abc":
+                assert "found no results" in str(future.exception())
+            else:
+                assert future.result() == (text[-1] if is_held else text)
+
+
+def test_a_missed_file_is_sent_without_limit(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("corpgrid._files.inputs._PROJECT_BYTES", 1)
+    monkeypatch.setattr("corpgrid._files.inputs._SMALL_FILES", 0)
+    with corpgrid.Executor(1) as executor:
+        for text in ("a", "ab", "abc"):
+            Path("feed").write_text(text)
+            assert executor.submit(count, Path("feed").read_text).result() == (len(text), text)
+
+
+def test_a_detached_map_is_described_without_the_project(grid: LocalGrid, monkeypatch: pytest.MonkeyPatch) -> None:
+    specs: list[object] = []
+    monkeypatch.setattr("corpgrid._detached.start", lambda _, spec, *__: specs.append(spec))
+    monkeypatch.setattr("corpgrid._detached.Collection", lambda *args: specs.append(args[-1].sent) or Mock())
+    Path("data").write_bytes(bytes(2**20))
+    with corpgrid.Executor(1) as executor:
+        executor.map(abs, [1], detach="first")
+        assert grid.uploaded < 2**20
+        assert executor.submit(count, os.path.getsize, "data").result() == (1, 2**20)
+        executor.map(abs, [1], detach="second")
+        assert executor.submit(count, os.path.getsize, "data").result() == (2, 2**20)
+    assert specs[:2] == specs[2:]
 
 
 def test_the_program_gets_no_audit_hook(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -138,7 +138,7 @@ def test_a_miss_does_not_start_the_state_of_a_single_worker_again(monkeypatch: p
 
     write({"a": "text"})
     assert third(1, "prints") == (3, "text")
-    monkeypatch.setattr("corpgrid._files.inputs._PROJECT_BYTES", 1)
+    monkeypatch.setattr("corpgrid._files.inputs._SMALL_BYTES", 1)
     assert third(1) == (3, "text")
     assert 'files=["a"]' in third(1, "prints").fix
     assert "gave other results" in third(1, "is random").message

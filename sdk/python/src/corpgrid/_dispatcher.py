@@ -106,7 +106,9 @@ class Dispatcher:
     @property
     def origin(self) -> Origin:
         """An executor that has sent nothing assumes that the files came from its working directory."""
-        return (self._session.inputs if self._session else Inputs(self._options.cwd, (), None)).origin
+        if self._session is None:
+            return Inputs(self._options.cwd, (), None).origin
+        return self._session.detached_origin or self._session.inputs.origin
 
     def session(self) -> Session:
         """Prepares the session in the calling thread, so that a wrong key or environment is raised there. A later call tries again."""
@@ -211,13 +213,11 @@ class Dispatcher:
         earlier, session.defers = session.spec, False
         if self._earlier:
             self._earlier.note_files(session.has_newer_files())
-            if not self._submitted:
-                session.forget_project()
         session.describe()
         # The session no longer knows which files a single worker has.
         if session.spec != earlier or self._earlier:
             self._is_outdated = True
-        return session.spec
+        return session.detached_spec()
 
     def _keep_alive(self) -> None:
         while True:

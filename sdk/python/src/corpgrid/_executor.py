@@ -260,7 +260,7 @@ class Executor(concurrent.futures.Executor):
             if not self._options.durable:
                 raise ValueError("detach needs stored results, so it cannot be combined with durable=False")
             _check_name(detach)
-            function, kind, slot = self._pack_function(fn, True), _kind_of(fn), Slot(threading.Condition())
+            function, kind, slot = self._pack_function(fn, True, is_detached=True), _kind_of(fn), Slot(threading.Condition())
             calls = [self._call(function, kind, args, {}, slot) for args in zip(*iterables, strict=False)]
             for call in calls:
                 call.control = call.control._replace(keeps=False)
@@ -320,11 +320,13 @@ class Executor(concurrent.futures.Executor):
         self.shutdown(wait=not isinstance(error, KeyboardInterrupt))
         return False
 
-    def _pack_function(self, fn: Callable[..., object], is_thorough: bool = False) -> tuple[Packed, Packed]:
+    def _pack_function(self, fn: Callable[..., object], is_thorough: bool = False, is_detached: bool = False) -> tuple[Packed, Packed]:
         """The function, and the settings of the program at this moment."""
         if self._process != getpid():
             raise RuntimeError("an executor cannot be used after a fork; create one in this process")
         session = self._dispatcher.session()
+        if not is_detached:
+            session.add_project()
         last, plain = self._last_function
         indirect = [("__main__", name) for name in session.packer.top.indirect] if session.packer.top else []
         if last is not None and plain is not None and not indirect and plain.is_still(fn):

@@ -18,7 +18,7 @@ from ._file_set import upload_file_set, upload_times
 from ._files.inputs import Inputs
 from ._files.outputs import Outputs
 from ._files.project import InodeVersion, current_version, is_same_file
-from ._files.record import Miss
+from ._files.record import Origin
 from ._files.updates import upload_updates
 from ._options import INITIALIZER, Options
 from ._outcomes import ONE_WORKER_FIX
@@ -26,7 +26,7 @@ from ._pickling import Packed, Packer, Reference, globals_of, pickle_whole
 from ._program.changes import Changes
 from ._program.secrets import secret_lines
 from ._program.top import current_top
-from ._worker.messages import CLIENT_PATHS_VARIABLE, INITIALIZER_FILE, SETUP_FILE, TIMES_FILE, Outcome, Settings, Setup, Update
+from ._worker.messages import CLIENT_PATHS_VARIABLE, INITIALIZER_FILE, SETUP_FILE, TIMES_FILE, Layout, Outcome, Settings, Setup, Update
 
 
 class Session:
@@ -58,12 +58,13 @@ class Session:
         self.spec: dict[str, Any] = {}
         self.may_repeat = self.defers = job.keys().isdisjoint(("network", "mounts", "secrets"))
         """Packages and files are sent when a call needs them, unless repeating it could have outside effects."""
+        self._is_due_project = options.is_single and self.may_repeat
+        self.detached_origin: Origin | None = None
+        """That of the files without the project, once a single worker has got it."""
         self.default_system: str | None = None
         """The system that a grid of one machine uses in place of Linux, if the options leave it to the grid."""
         try:
             self.inputs.named_files(must_exist=True)
-            if options.is_single and self.may_repeat:  # A miss may cost that worker its state.
-                self.inputs.add([Miss(options.cwd, "relative", False)], self.outputs.returned.has)
             self.count_workers()
             self.describe()
         except BaseException:
@@ -94,32 +95,59 @@ class Session:
             own, top = self.environment.own_files, self.packer.top
             self._changes.note_sent(own)
             settings, _ = self._take_settings()
-            layout, files, links = self.inputs.place(own, may_repeat=self.defers, start=top.folder if top else None)
-            self.packer.roots = tuple(client for client, _ in layout.roots if layout.translates)
-            self._package_data = [file for file in own.values() if file.suffix != ".py"]
-            self._versions = _versions_of([*files.values(), *self._package_data, *self.inputs.names])
-            self._unplaced = {*self._package_data} - {own[name] for _, names in layout.modules for name in names}
-            self.outputs.versions.clear()
-            self.outputs.links.clear()
-            bundles = upload_bundles(self.connection, files, links)
-            versions = {name: version[0] for name, file in files.items() if (version := self._versions[file])}
-            if versions:
-                listed = pickle.dumps([(name, modified, _private_mode(files[name])) for name, (_, modified, _) in versions.items()], 5)
-                bundles.insert(0, {"object": upload_file_set(self.connection, {TIMES_FILE: listed})})
             variables = [*self._changes.variables.items()]
             absent = [(name, self.environment.absent[name]) for name in sorted(self.environment.can_send)]
-            shared = Setup(layout, settings, variables, top.source if top else None, options.background, absent)
-            setup = {SETUP_FILE: pickle.dumps(shared, 5)}
-            setup |= {} if options.initializer is None else {INITIALIZER_FILE: options.initializer}
-            bundles.append({"object": upload_file_set(self.connection, setup)})
-            times = {"fileTimes": upload_times(self.connection, versions)} if versions else {}
-            self.spec = {**options.spec(self.environment.spec, bundles), **times}
-            # A brace must not start a placeholder.
-            self.spec["env"][CLIENT_PATHS_VARIABLE] = json.dumps(layout.mounts).replace("{", "\\u007b")
+            self._setup = Setup(Layout(), settings, variables, top.source if top else None, options.background, absent)
+            self._describe_files()
 
-    def forget_project(self) -> None:
-        """A detached map is recognized by its files, so it gets only those that the program has named."""
-        self.inputs = Inputs(self._options.cwd, self._options.files, self._options.outputs)
+    def _describe_files(self) -> None:
+        own = self.environment.own_files
+        layout, files, links = self._place(self.inputs)
+        self.packer.roots = tuple(client for client, _ in layout.roots if layout.translates)
+        self._package_data = [file for file in own.values() if file.suffix != ".py"]
+        self._versions = _versions_of([*files.values(), *self._package_data, *self.inputs.names])
+        self._unplaced = {*self._package_data} - {own[name] for _, names in layout.modules for name in names}
+        self.outputs.versions.clear()
+        self.outputs.links.clear()
+        self.spec = self._spec_of(layout, files, links)
+
+    def _place(self, inputs: Inputs) -> tuple[Layout, dict[str, Path], dict[str, str]]:
+        top = self.packer.top
+        return inputs.place(self.environment.own_files, may_repeat=self.defers, start=top.folder if top else None)
+
+    def _spec_of(self, layout: Layout, files: dict[str, Path], links: dict[str, str]) -> dict[str, Any]:
+        options = self._options
+        bundles = upload_bundles(self.connection, files, links)
+        versions = {name: version[0] for name, file in files.items() if (version := self._versions.get(file))}
+        if versions:
+            listed = pickle.dumps([(name, modified, _private_mode(files[name])) for name, (_, modified, _) in versions.items()], 5)
+            bundles.insert(0, {"object": upload_file_set(self.connection, {TIMES_FILE: listed})})
+        setup = {SETUP_FILE: pickle.dumps(self._setup._replace(layout=layout), 5)}
+        setup |= {} if options.initializer is None else {INITIALIZER_FILE: options.initializer}
+        bundles.append({"object": upload_file_set(self.connection, setup)})
+        times = {"fileTimes": upload_times(self.connection, versions)} if versions else {}
+        spec = {**options.spec(self.environment.spec, bundles), **times}
+        # A brace must not start a placeholder.
+        spec["env"][CLIENT_PATHS_VARIABLE] = json.dumps(layout.mounts).replace("{", "\\u007b")
+        return spec
+
+    def add_project(self) -> None:
+        """Before a call that is not detached. A single worker gets a small project at once, because a miss may cost it its state."""
+        with self._lock:
+            if self._is_due_project and self.inputs.add_small_project(self.outputs.returned.has):
+                self.detached_origin = self.detached_origin or self.inputs.origin
+                self._describe_files()
+            self._is_due_project = False
+
+    def detached_spec(self) -> dict[str, Any]:
+        """A detached map is recognized by its files, so it does not get those of `add_project`."""
+        with self._lock:
+            if self.detached_origin is None:
+                return self.spec
+            inputs = Inputs(self._options.cwd, self._options.files, self._options.outputs)
+            spec = self._spec_of(*self._place(inputs))
+            self.detached_origin = inputs.origin
+            return spec
 
     def refresh(self, is_thorough: bool, is_idle: bool) -> bool:
         """Updates `settings`, and returns whether the workers' code or files are outdated.

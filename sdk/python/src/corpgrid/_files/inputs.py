@@ -12,6 +12,7 @@ from .._environment.own_code import not_ignored
 from .._program.secrets import has_secret_content, is_secret_file
 from .._worker.messages import Layout
 from .._worker.patterns import is_cache, literal_start
+from .._worker.system import descriptors_of
 from .project import Listing, is_of_tool
 from .record import MIRROR, Miss, Origin
 
@@ -19,6 +20,9 @@ _MAX_FOLDERS = 1000
 _PROJECT_BYTES = 100 * 2**20
 _PROJECT_FILES = 10_000
 """As for `corpgrid run`, a larger project is not sent whole."""
+_SMALL_BYTES = 16 * 2**20
+_SMALL_FILES = 500
+"""A single worker gets no larger project before a miss, because each call then checks all of its files and folders."""
 _SCRIPT_FOLDER = ".script"
 """Stands for that of a script outside the folders of the files."""
 _MAX_NAMES = 20_000
@@ -37,7 +41,9 @@ class Inputs:
         self._seen: dict[Path, set[str]] = {}
         """The names in the added folders."""
         self._room = _PROJECT_BYTES
-        """For the files of `add_new`."""
+        """For the new and changed files that a single worker gets unasked."""
+        self._missed: set[Path] = set()
+        """The paths for which calls have asked by name."""
         self._links: dict[Path, Path] = {}
         self._listed: set[Path] = set()
         """The entries that a call has listed, and that cannot be sent."""
@@ -84,40 +90,78 @@ class Inputs:
         Of the other entries that a call has listed, it adds the names.
         """
         cwd, missed = self._cwd, {each.path for each in misses}
+        self._missed.update(each.path for each in misses if not each.is_listed)
         if _is_project(cwd) and any(path.is_relative_to(cwd) and path not in self._added for path in missed):
             listing = Listing([str(cwd)])
-            sizes = {Path(file): version[0] for file, version in listing.files.items()}
-            files = {*not_ignored(cwd, [*sizes]), *filter(was_returned, sizes)}
-            markers = {each: each.stat().st_size for each in map(Path, listing.withheld) if each.is_file() and was_returned(each)}
-            files, sizes = files.union(markers), sizes | markers
+            sizes = self._sendable(listing, was_returned)
+            files = {*sizes}
             beside = {path.parent for path in missed}.union(missed)
             for narrower in ({file for file in files if file.parent in beside}, files.intersection(missed)):
                 if len(files) > _PROJECT_FILES or sum(map(sizes.__getitem__, files)) > _PROJECT_BYTES:
                     files = narrower
             folders = {*map(Path, listing.folders)}
-            folders = folders if len(folders) <= _MAX_FOLDERS else folders & beside
-            self._added |= {path for path in files | folders if self._may_add(path)}
-            self._seen.update((folder, _names_in(folder)) for folder in folders & self._added)
-            links = (each for each in map(Path, listing.withheld) if each.name[0] != "." and each.is_symlink() and self._may_add(each))
-            targets = {each: cwd / each.resolve().relative_to(cwd.resolve()) for each in links if each.is_dir()}
-            self._links = {link: target for link, target in targets.items() if target in self._added and link.parent in self._added}
+            self._include(listing, files, folders if len(folders) <= _MAX_FOLDERS else folders & beside)
             self._add_names({each.path for each in misses if each.is_listed} - self._added - self._linked())
         return self._added | self._linked() | self._listed.intersection(each.path for each in misses if each.is_listed)
+
+    def add_small_project(self, was_returned: Callable[[Path], bool]) -> bool:
+        """Returns whether it has added the project, which it does only without `files`."""
+        if self._files or not _is_project(self._cwd):
+            return False
+        listing = Listing([str(self._cwd)])
+        sizes, folders = self._sendable(listing, was_returned), {*map(Path, listing.folders)}
+        files = sizes.keys() - (opened := _opened(sizes))
+        if max(len(files), len(folders)) > _SMALL_FILES or sum(map(sizes.__getitem__, files)) > _SMALL_BYTES:
+            return False
+        self._include(listing, files, folders)
+        self._postpone(opened)
+        return True
+
+    def _sendable(self, listing: Listing, was_returned: Callable[[Path], bool]) -> dict[Path, int]:
+        """With their sizes."""
+        sizes = {Path(file): version[0] for file, version in listing.files.items()}
+        markers = {each: each.stat().st_size for each in map(Path, listing.withheld) if each.is_file() and was_returned(each)}
+        return {file: sizes[file] for file in (*not_ignored(self._cwd, [*sizes]), *filter(was_returned, sizes))} | markers
+
+    def _include(self, listing: Listing, files: set[Path], folders: set[Path]) -> None:
+        cwd = self._cwd
+        self._added |= {path for path in files | folders if self._may_add(path)}
+        self._seen.update((folder, _names_in(folder)) for folder in folders & self._added)
+        links = (each for each in map(Path, listing.withheld) if each.name[0] != "." and each.is_symlink() and self._may_add(each))
+        targets = {each: cwd / each.resolve().relative_to(cwd.resolve()) for each in links if each.is_dir()}
+        self._links = {link: target for link, target in targets.items() if target in self._added and link.parent in self._added}
+
+    def _postpone(self, files: Iterable[Path]) -> None:
+        """The next `add_new` finds them again."""
+        for file in files:
+            self._seen.get(file.parent, set()).discard(file.name)
+
+    def charge(self, file: Path, size: int) -> bool:
+        """Returns whether a single worker may get the new content of a file that the program has not named."""
+        if file in self._missed:
+            return True
+        if fits := size <= self._room:
+            self._room -= size
+        return fits
 
     def add_new(self, known: Container[Path]) -> list[Path]:
         """Adds and returns what the program has made in the added folders, because a miss may cost a single worker its state."""
         earlier, self._seen = self._seen, {folder: _names_in(folder) for folder in self._seen}
         new = [folder / name for folder, names in self._seen.items() for name in names - earlier[folder] if not is_of_tool(name)]
         new = [path for path in new if path.name[0] != "." and not path.is_symlink() and os.access(path, os.R_OK)]
+        self._postpone(opened := _opened(path for path in new if path.is_file()))
+        new = [path for path in new if path not in opened]
         with contextlib.suppress(FileNotFoundError):  # The program may still be removing them.
             below = Listing(str(path) for path in new if path.is_dir() and not os.path.exists(path / "pyvenv.cfg"))
-            files = not_ignored(self._cwd, [path for path in (*new, *map(Path, below.files)) if path not in known and path.is_file()])
+            opened = _opened(map(Path, below.files))
+            files = [path for path in (*new, *map(Path, below.files)) if path not in known and path not in opened and path.is_file()]
+            files = not_ignored(self._cwd, files)
             size = sum(file.stat().st_size for file in files)
             if new and len(files) <= _PROJECT_FILES and len(below.folders) <= _MAX_FOLDERS and size <= self._room:
                 folders = [*filter(self._may_add, map(Path, below.folders))]
                 self._seen.update((folder, _names_in(folder)) for folder in folders)
                 self._added |= {*(added := [*folders, *filter(self._may_add, files)])}
-                self._room -= size
+                self._postpone(opened)
                 return added
         return []
 
@@ -233,6 +277,11 @@ def _origin_of(cwd: Path, mirrored: Path, tops: list[Path]) -> Origin:
     """`tops` are the folders for which the worker's own folder stands. In a sandbox, any number of `..` leads from there to the root."""
     places = [(f"{MIRROR}/", mirrored), *(("", top) for top in tops), *(("/", above) for above in mirrored.parents[:2])]
     return Origin(cwd, places)
+
+
+def _opened(files: Iterable[Path]) -> set[Path]:
+    """Those that this process has open. One such as its log would be sent again before each call."""
+    return {*map(Path, descriptors_of([*map(str, files)]))}
 
 
 def _umask() -> int:

@@ -12,10 +12,15 @@ from .._worker.messages import Update
 from .inputs import MAX_STAND_IN_BYTES, Inputs
 
 
+def _may_send(inputs: Inputs, file: Path, size: int) -> bool:
+    """A file that the program has not named may hold a secret by now."""
+    return file not in inputs.origin.stand_ins and inputs.charge(file, size) and not has_secret_content(file)
+
+
 def upload_updates(
     connection: Connection, inputs: Inputs, changed: Collection[Path], edited: Collection[Path], named: Collection[Path]
 ) -> tuple[list[Update], list[Reference]]:
-    """A file that is not `named` is a stand-in, or may hold a secret by now."""
+    """A file that is not `named` may become a stand-in."""
     updates: list[Update] = []
     contents: dict[str, Path] = {}
     for path in sorted(changed):
@@ -24,7 +29,7 @@ def upload_updates(
             updates.append(Update(name))
             continue
         status = path.stat()
-        is_sent = path.is_file() and (path in named or not (path in inputs.origin.stand_ins or has_secret_content(path)))
+        is_sent = path.is_file() and (path in named or _may_send(inputs, path, status.st_size))
         content = f"update-{len(contents)}" if is_sent else None
         updates.append(Update(name, status.st_mode, min(status.st_size, MAX_STAND_IN_BYTES), status.st_mtime_ns, content, path in edited))
         if content:

@@ -239,6 +239,8 @@ class WorkFolder:
         for name, mode, size, modified, content, is_in_place in updates:
             if (path := os.path.normpath(os.path.join(self._cwd, name))) in self._continued and content is None:
                 continue
+            if is_in_place and content is None and descriptors_of([path]):  # Calls would go on with the old content.
+                self._note_missing(path)
             stays = is_in_place and content and os.path.isfile(path) and os.access(path, os.R_OK | os.W_OK) and not os.path.islink(path)
             if os.path.isdir(path) and not os.path.islink(path):
                 if not stat.S_ISDIR(mode):
