@@ -140,8 +140,8 @@ class LocalGrid:
         self.uploaded += len(data := b"".join(parts))
         return self._store(data)
 
-    def find_missing(self, names: list[str]) -> set[str]:
-        return {*names} - self._objects.keys()
+    def find_missing(self, references: Any) -> set[str]:
+        return {each["sha256"] for each in references} - self._objects.keys()
 
     def upload_all(self, contents: Any) -> None:
         for content in contents:

@@ -8,6 +8,14 @@ import pytest
 from corpgrid._connection import Connection
 
 
+@pytest.fixture(scope="module")
+def empty_project(tmp_path_factory: pytest.TempPathFactory) -> Iterator[None]:
+    """A single worker gets the files of the working directory."""
+    with pytest.MonkeyPatch.context() as patch:
+        patch.chdir(tmp_path_factory.mktemp("project"))
+        yield
+
+
 @pytest.fixture
 def api() -> Iterator[Connection]:
     with Connection() as connection:

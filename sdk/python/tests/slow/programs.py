@@ -266,12 +266,14 @@ FILES = {
             "lab/d/t.csv": "1",
         },
     ),
-    "missing file": Program("print(run(Path('data/a.txt').read_text))", DATA),
-    "search in a folder that was not sent": Program("def find(): return list(Path('data').glob('*.txt'))\nprint(run(find))", DATA),
+    "missing file": Program("print(run(Path('data/a.txt').read_text, **MISSES))", DATA),
+    "search in a folder that was not sent": Program(
+        "def find(): return list(Path('data').glob('*.txt'))\nprint(run(find, **MISSES))", DATA
+    ),
     "file that the top reads": Program(
         """
         TEXT = (Path(__file__).parent / "data/a.txt").read_text()
-        if __name__ == "__main__": print(run(eval, "__import__('__main__').TEXT"))
+        if __name__ == "__main__": print(run(eval, "__import__('__main__').TEXT", **MISSES))
         """,
         DATA,
     ),
@@ -337,12 +339,12 @@ FILES = {
         import os, subprocess
         os.chmod("bin/sort", 0o755)
         os.environ["PATH"] = os.path.abspath("bin") + ":" + os.environ["PATH"]
-        print(run(subprocess.getoutput, "sort </dev/null"))
+        print(run(subprocess.getoutput, "sort </dev/null", **MISSES))
         """,
         {"bin/sort": "#!/bin/sh\necho ours\n"},
     ),
     "output by default": Program(f"{SAVE}\nrun(save, 'out/1.txt')"),
-    "output at an absolute path": Program(f"{SAVE}\nrun(save, Path('out/1.txt').resolve())"),
+    "output at an absolute path": Program(f"{SAVE}\nrun(save, Path('out/1.txt').resolve(), **MISSES)"),
     "output of a subprocess": Program("import os\nPath('out').mkdir()\nprint(run(os.system, 'echo 1 > out/1.txt'))"),
     "file in /tmp": Program(f"{SAVE}\nrun(save, '/tmp/results/1.txt')", differs=r"cannot arrive here: /tmp/results/1\.txt"),
     "change of an input": Program(f"{SAVE}\nrun(save, 'data/a.txt', files='data')", DATA, r'outputs=\["data/a\.txt"\]'),

@@ -24,6 +24,7 @@ IMPORTS = {
 PRELUDE = """
 import sys
 from pathlib import Path
+MISSES = {"max_tasks_per_child": 1} if IS_GRID else {}  # A single worker would get the project before it misses a file.
 def run(function, *args, **options):
     with Executor(**options) as pool:
         return pool.submit(function, *args).result()

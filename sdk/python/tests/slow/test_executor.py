@@ -29,6 +29,7 @@ from corpgrid._worker.messages import BATCH_BYTES
 
 cloudpickle.register_pickle_by_value(sys.modules[__name__])
 
+pytestmark = pytest.mark.usefixtures("empty_project")
 SMALL: dict[str, Any] = {"cpus": 0.2, "memory": "256M"}
 MODEL = None
 

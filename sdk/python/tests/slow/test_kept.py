@@ -11,6 +11,8 @@ import pytest
 import corpgrid
 from corpgrid._connection import Connection
 
+pytestmark = pytest.mark.usefixtures("empty_project")
+
 
 def make(seed: int) -> bytes:
     return random.Random(seed).randbytes(400_000)

@@ -19,6 +19,7 @@ from corpgrid._connection import Connection
 
 cloudpickle.register_pickle_by_value(sys.modules[__name__])
 
+pytestmark = pytest.mark.usefixtures("empty_project")
 LEASED: dict[str, Any] = {"cpus": 0.2, "memory": "256M", "durable": False}
 
 

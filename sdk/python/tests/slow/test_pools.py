@@ -110,7 +110,8 @@ if __name__ == "__main__":
     import concurrent.futures, multiprocessing
     kind = sys.argv[1]
     local = lambda: concurrent.futures.ProcessPoolExecutor(1, multiprocessing.get_context(kind))
-    with corpgrid.Executor(1, progress=False) if kind == "grid" else local() as pool:
+    # With `files`, the worker gets the project only after a miss.
+    with corpgrid.Executor(1, files="data/sent", progress=False) if kind == "grid" else local() as pool:
         print([pool.submit(work, n).result() for n in range(3)])
 """
 
@@ -119,6 +120,7 @@ def run(top: str, kind: str, folder: Path) -> list[object]:
     """What the program prints, and its files. One that writes files runs twice."""
     shutil.rmtree(folder, ignore_errors=True)
     (folder / "data").mkdir(parents=True)
+    (folder / "data/sent").touch()
     (folder / "data/rows.csv").write_text("a,b\n1,2\n3,4\n")
     (folder / "main.py").write_text(f"import os, sys, corpgrid\nfrom pathlib import Path\n{textwrap.dedent(top)}\n{GUARD}")
     env = {**os.environ, "PYTHONPATH": str(Path(corpgrid.__file__).parents[1])}
