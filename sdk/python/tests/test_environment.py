@@ -1,5 +1,6 @@
 """What the workers get of an installation. Each test writes one, and plans in a Python that sees nothing else."""
 
+import ast
 import json
 import shutil
 import subprocess
@@ -75,7 +76,6 @@ class Client:
             "cloudpickle",
             "packaging",
         }
-        plan["can_send"] = {name: can for name, can in plan.get("can_send", {}).items() if not name.endswith(".dist-info")}
         return plan
 
 
@@ -125,7 +125,7 @@ def test_a_large_installation_sends_what_the_program_uses(client: Client) -> Non
     plan = client.plan("def f():\n    import lazy\nname = 'mentioned'\n__import__('by_' + 'library'.lower())")
     assert plan["request"]["pip"] == ["by-library==1.0", "lazy==1.0", "mentioned==1.0"]
     assert (plan["copied"], plan["can_send"]) == ({"small", "corpgrid"}, {"unused": True, "big_pure": True})
-    later = client.plan(more=((), (), False, (), False, ["big-pure.dist-info", "unused"]))
+    later = client.plan(more=((), (), False, (), False, ["big_pure", "unused"]))
     assert ("big_pure" in later["copied"], "unused==1.0" in later["request"]["pip"]) == (True, True)
     assert 'pip=["unused==1.0"]' in plan["absent"]["unused"]
 
@@ -395,3 +395,23 @@ def test_an_older_python_describes_its_environment(tmp_path: Path) -> None:
 def test_the_agents_scripts_have_the_syntax_of_python_3_10(script: str) -> None:
     parse = "import ast, sys; ast.parse(open(sys.argv[1]).read(), feature_version=(3, 10))"
     subprocess.run([SYSTEM_PYTHON, "-c", parse, SOURCE.parents[3] / "agent" / script], check=True)
+
+
+def test_an_unsent_package_is_listed_without_its_descriptions_and_urls(client: Client) -> None:
+    needs = ["Requires-Dist: tax[eu] @ https://me:secret@example.org/tax?token=1 ; extra == 'vat'", "Requires-Dist: rates>=2"]
+    headers = ["Metadata-Version: 2.1", "Summary: Layoffs", "Author-email: ann@example.org", "Provides-Extra: vat", *needs]
+    client.install("pay-roll", *headers, "", "Description", files=["pay.py"], **FOLDER)
+    client.write({"entry_points.txt": "[rules]\nvat = pay"}, client.site / "pay-roll-1.0.dist-info")
+    before = "from corpgrid._environment import _metadata_of\nopen('listed', 'w').write(repr(_metadata_of(make_plan([], []).unsent)))"
+    client.plan(before=before)
+    assert ast.literal_eval((client.project / "listed").read_text()) == {
+        ".unsent/pay_roll-1.0.dist-info/METADATA": b"metadata-version: 2.1\nname: pay-roll\nversion: 1.0\nprovides-extra: vat\n"
+        b'requires-dist: tax[eu]; extra == "vat"\nrequires-dist: rates>=2\n',
+        ".unsent/pay_roll-1.0.dist-info/entry_points.txt": b"[rules]\nvat = pay",
+    }
+
+
+def test_the_reason_for_a_package_that_was_built_from_source_names_an_option_that_sends_it(client: Client) -> None:
+    client.install("fastjson", tag="linux_x86_64")
+    assert 'Executor(pip=["fastjson==1.0"])' in client.plan("import fastjson")["absent"]["fastjson"]
+    assert client.plan("import fastjson", pip=("fastjson==1.0",))["request"]["pip"] == ["fastjson==1.0"]

@@ -1,16 +1,20 @@
 """With max_workers=1, each call has the state of the earlier ones, or raises."""
 
+import contextlib
 import ctypes
+import decimal
 import importlib
 import itertools
 import os
 import shutil
+import sqlite3
 import subprocess
 import sys
 from collections.abc import Callable, Iterator
 from concurrent.futures import Future
 from pathlib import Path
 from typing import Any
+from unittest.mock import Mock
 
 import cloudpickle
 import pytest
@@ -184,11 +188,13 @@ def test_calls_are_not_repeated_with_a_file_that_has_changed_since(grid: LocalGr
         assert "cannot be repeated" in str(executor.submit(lambda: vars(sys)["kept"]).exception())
 
 
-def test_a_call_that_went_on_without_a_file_does_not_cost_the_state() -> None:
-    Path(".hidden").touch()
+def test_a_call_that_went_on_without_a_file_does_not_cost_the_state(monkeypatch: pytest.MonkeyPatch) -> None:
+    Path("outside").touch()
+    Path("project").mkdir()
+    monkeypatch.chdir("project")
     with corpgrid.Executor(1) as executor:
         executor.submit(count).result()
-        assert "found no .hidden" in str(executor.submit(count, lambda: os.access(".hidden", os.R_OK)).exception())
+        assert "found no ../outside" in str(executor.submit(count, lambda: os.access("../outside", os.R_OK)).exception())
         assert executor.submit(count).result() == (2, 0)
 
 
@@ -226,18 +232,20 @@ def test_repetitions_that_never_finish_raise(monkeypatch: pytest.MonkeyPatch) ->
 
 
 @pytest.mark.parametrize("search", [lambda: os.path.exists("late"), lambda: os.listdir()], ids=["check", "listing"])
-def test_calls_are_not_repeated_with_a_file_that_they_did_not_find(search: Callable[[], object]) -> None:
+def test_calls_are_not_repeated_with_a_file_that_they_did_not_find(search: Callable[[], object], monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("corpgrid._files.inputs.Inputs.add_new", lambda *_: [])
     with corpgrid.Executor(1) as executor:
         executor.submit(lambda: vars(sys).update(found=search())).result()
         Path("late").touch()
         assert "cannot be repeated" in str(executor.submit(Path("late").read_text).exception())
 
 
-def test_calls_are_repeated_with_a_new_file_for_which_they_did_not_look() -> None:
+def test_calls_are_repeated_with_an_old_file_of_a_project_that_is_too_large_to_send(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("corpgrid._files.inputs._SMALL_BYTES", 1)
+    Path("old").write_text("text")
     with corpgrid.Executor(1) as executor:
         executor.submit(count, lambda: os.path.exists("other")).result()
-        Path("late").write_text("text")
-        assert executor.submit(count, Path("late").read_text).result() == (2, "text")
+        assert executor.submit(count, Path("old").read_text).result() == (2, "text")
 
 
 @pytest.mark.parametrize(("name", "seen"), [("feed", "new"), ("temporary", "old")])
@@ -274,3 +282,205 @@ def test_a_changed_variable_does_not_cost_the_state(grid: LocalGrid, monkeypatch
             monkeypatch.setenv("PHASE", "two")
             if number == 2:
                 grid.replace_workers()
+
+
+def test_a_changed_setting_of_a_library_does_not_cost_the_state(grid: LocalGrid) -> None:
+    with decimal.localcontext() as context, corpgrid.Executor(1) as executor:
+        for number in range(1, 4):
+            context.prec = 10 * number
+            assert executor.submit(count, lambda: decimal.getcontext().prec).result() == (number, 10)
+            if number == 2:
+                grid.replace_workers()
+
+
+def test_a_worker_that_ends_when_idle_does_not_pass_for_one_that_keeps_its_state() -> None:
+    with pytest.raises(ValueError, match="max_tasks_per_child=1"):
+        corpgrid.Executor(1, uses="matlab")
+    corpgrid.Executor(1, uses="matlab", max_tasks_per_child=1).shutdown()
+
+
+@pytest.mark.parametrize("options", [{}, {"outputs": "out"}, {"max_workers": 2}])
+def test_a_call_deletes_and_renames_what_earlier_ones_have_delivered(options: dict[str, Any]) -> None:
+    def step(number: int) -> None:
+        os.makedirs(f"out/{number}/empty")
+        Path(f"out/{number}/weights").write_text(str(number))
+        if number:
+            os.rename(f"out/{number - 1}/weights", "out/previous")
+            shutil.rmtree(f"out/{number - 1}")
+
+    with corpgrid.Executor(**{"max_workers": 1, **options}) as executor:
+        for number in range(3):
+            executor.submit(step, number).result()
+    assert contents("out") == {"out/2": None, "out/2/empty": None, "out/2/weights": "2", "out/previous": "1"}
+
+
+def test_a_call_does_not_delete_an_output_that_the_program_has_edited() -> None:
+    with corpgrid.Executor(1) as executor:
+        executor.submit(lambda: os.mkdir("out") or Path("out/a").write_text("call")).result()
+        Path("out/a").write_text("edited")
+        assert "is a file of yours" in str(executor.submit(shutil.rmtree, "out").exception())
+    assert contents(".") == {"out": None, "out/a": "edited"}
+
+
+@pytest.mark.parametrize("journal", ["delete", "wal"])
+def test_a_database_arrives_without_its_journal(journal: str) -> None:
+    with corpgrid.Executor(1, initializer=lambda: vars(sys).update(db=sqlite3.connect("db", isolation_level=None))) as executor:
+        for statement in (f"pragma journal_mode={journal}", "create table t(x)", *["begin", "insert into t values (1)", "commit"] * 2):
+            executor.submit(lambda text: vars(sys)["db"].execute(text).fetchall(), statement).result()
+        executor.submit(lambda: vars(sys)["db"].close()).result()
+    assert os.listdir() == ["db"]
+    with contextlib.closing(sqlite3.connect("db")) as database:
+        assert database.execute("select count(*) from t").fetchone() == (2,)
+
+
+def test_the_program_and_its_calls_append_to_one_log_in_turn() -> None:
+    with corpgrid.Executor(1, initializer=lambda: vars(sys).update(log=Path("log").open("a"))) as executor:
+        for _ in range(3):
+            executor.submit(lambda: vars(sys)["log"].write("call ")).result()
+            with open("log", "a") as log:
+                log.write("program ")
+        assert "would replace" in str(executor.submit(Path("log").write_text, "other").exception())
+    assert Path("log").read_text() == "call program " * 3
+
+
+def test_a_call_finds_the_project_after_one_that_cannot_be_repeated() -> None:
+    Path("first").write_text("first")
+    with corpgrid.Executor(1) as executor:
+        executor.submit(count, print, "once").result()
+        Path("later").write_text("later")
+        assert executor.submit(count, contents, ".").result() == (2, {"first": "first", "later": "later"})
+        Path("later").rename("db.yaml")
+        assert executor.submit(Path("db.yaml").read_text).result() == "later"
+        Path("db.yaml").write_text("password: correct-horse")
+        assert "found no db.yaml" in str(executor.submit(Path("db.yaml").read_text).exception())
+
+
+def test_the_advice_for_a_file_that_the_program_writes_later_works() -> None:
+    def attempt(name: str, **options: Any) -> Any:
+        with corpgrid.Executor(1, job={"network": {"allow": ["example.com"]}}, **options) as executor:
+            executor.submit(int).result()
+            Path(name).parent.mkdir()
+            Path(name).write_text("text")
+            future = executor.submit(Path(name).read_text)
+            return future.exception() or future.result()
+
+    Path("data").mkdir()
+    assert 'files=["data"]' in attempt("data/one/input").fix
+    assert attempt("data/two/input", files=["data"]) == "text"
+
+
+@pytest.mark.parametrize(("name", "advised"), [("late", "late"), ("../late", "../late"), ("new/late", "new")])
+def test_the_advice_for_a_later_file_does_not_send_the_project_or_its_parent(
+    monkeypatch: pytest.MonkeyPatch, name: str, advised: str
+) -> None:
+    Path("project").mkdir()
+    monkeypatch.chdir("project")
+    with corpgrid.Executor(1, job={"network": {"allow": ["example.com"]}}) as executor:
+        executor.submit(int).result()
+        Path(name).parent.mkdir(exist_ok=True)
+        Path(name).touch()
+        assert f'files=["{advised}"]). Create {advised} before the executor.' in str(executor.submit(Path(name).read_text).exception())
+
+
+@pytest.mark.parametrize("excess", [0, 1])
+@pytest.mark.parametrize(("limit", "size"), [("_SMALL_FILES", 2), ("_SMALL_BYTES", 8)])
+def test_only_a_small_project_is_sent_before_a_miss(monkeypatch: pytest.MonkeyPatch, limit: str, size: int, excess: int) -> None:
+    monkeypatch.setattr(f"corpgrid._files.inputs.{limit}", size - excess)
+    for name in "ab":
+        Path(name).write_text("text")
+    with corpgrid.Executor(1) as executor:
+        executor.submit(print, "once").result()
+        assert ("found no a" in str(executor.submit(Path("a").read_text).exception())) == bool(excess)
+
+
+def test_the_project_is_not_sent_with_named_files(grid: LocalGrid) -> None:
+    Path("a").touch()
+    Path("b").write_bytes(bytes(2**20))
+    with corpgrid.Executor(1, files="a") as executor:
+        executor.submit(int).result()
+    assert grid.uploaded < 2**20
+
+
+@pytest.mark.parametrize(("name", "is_early"), [("log", True), ("log", False), ("new/log", False)])
+def test_a_file_that_the_program_has_open_is_neither_sent_nor_costs_the_state(grid: LocalGrid, name: str, is_early: bool) -> None:
+    with corpgrid.Executor(1) as executor:
+        first = 1 if is_early else executor.submit(count).result()[0] + 1
+        Path(name).parent.mkdir(exist_ok=True)
+        with open(name, "wb", buffering=0) as log:
+            for number in range(first, first + 3):
+                log.write(bytes(2**20))
+                assert executor.submit(count).result() == (number, 0)
+                if name == "log" and number == first:  # A new folder is a change that a repetition could see.
+                    grid.replace_workers()
+        assert grid.uploaded < 2**20
+        assert executor.submit(os.path.getsize, name).result() == 3 * 2**20
+
+
+@pytest.mark.parametrize("is_held", [False, True])
+@pytest.mark.parametrize("excess", [0, 1])
+def test_a_growing_file_is_not_sent_without_limit(monkeypatch: pytest.MonkeyPatch, excess: int, is_held: bool) -> None:
+    monkeypatch.setattr("corpgrid._files.inputs._PROJECT_BYTES", 6 - excess)
+    Path("results").touch()
+    with corpgrid.Executor(1) as executor:
+        executor.submit(lambda: vars(sys).update(held=is_held and Path("results").open())).result()  # noqa: SIM115
+        for text in ("a", "ab", "abc"):
+            Path("results").write_text(text)
+            future = executor.submit(lambda: vars(sys)["held"].read() if is_held else Path("results").read_text())
+            if excess and text == "abc":
+                assert "found no results" in str(future.exception())
+            else:
+                assert future.result() == (text[-1] if is_held else text)
+
+
+def test_a_missed_file_is_sent_without_limit(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("corpgrid._files.inputs._PROJECT_BYTES", 1)
+    monkeypatch.setattr("corpgrid._files.inputs._SMALL_FILES", 0)
+    with corpgrid.Executor(1) as executor:
+        for text in ("a", "ab", "abc"):
+            Path("feed").write_text(text)
+            assert executor.submit(count, Path("feed").read_text).result() == (len(text), text)
+
+
+def test_a_detached_map_is_described_without_the_project(grid: LocalGrid, monkeypatch: pytest.MonkeyPatch) -> None:
+    specs: list[object] = []
+    monkeypatch.setattr("corpgrid._detached.start", lambda _, spec, *__: specs.append(spec))
+    monkeypatch.setattr("corpgrid._detached.Collection", lambda *args: specs.append(args[-1].sent) or Mock())
+    Path("data").write_bytes(bytes(2**20))
+    with corpgrid.Executor(1) as executor:
+        executor.map(abs, [1], detach="first")
+        assert grid.uploaded < 2**20
+        assert executor.submit(count, os.path.getsize, "data").result() == (1, 2**20)
+        executor.map(abs, [1], detach="second")
+        assert executor.submit(count, os.path.getsize, "data").result() == (2, 2**20)
+    assert specs[:2] == specs[2:]
+
+
+def test_the_program_gets_no_audit_hook(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.delattr(sys, "addaudithook")
+    with corpgrid.Executor(1, outputs="out") as executor:
+        assert executor.submit(int).result() == 0
+
+
+def test_an_open_file_does_not_show_a_new_one_that_has_got_its_inode() -> None:
+    Path("feed").write_text("old")
+    with corpgrid.Executor(1) as executor:
+        executor.submit(lambda: vars(sys).update(feed=Path("feed").open())).result()  # noqa: SIM115
+        Path("feed").unlink()
+        Path("feed").write_text("new")
+        assert executor.submit(lambda: (vars(sys)["feed"].read(), Path("feed").read_text())).result() == ("old", "new")
+
+
+def test_a_link_that_a_call_has_made_stays_until_a_call_or_the_program_changes_it() -> None:
+    def step(number: int) -> str | None:
+        before = Path("latest/weights").read_text() if os.path.lexists("latest") else None
+        os.mkdir(str(number))
+        Path(f"{number}/weights").write_text(str(number))
+        Path("latest").unlink(missing_ok=True)
+        os.symlink(str(number), "latest")
+        return before
+
+    with corpgrid.Executor(1) as executor:
+        assert [executor.submit(step, number).result() for number in range(3)] == [None, "0", "1"]
+        os.remove("latest")
+        assert executor.submit(step, 3).result() is None
+    assert os.readlink("latest") == "3"

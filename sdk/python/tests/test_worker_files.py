@@ -122,7 +122,7 @@ def test_a_miss_that_cannot_be_repaired_raises_with_the_fix() -> None:
 
 
 @pytest.mark.slow
-def test_a_miss_does_not_start_the_state_of_a_single_worker_again() -> None:
+def test_a_miss_does_not_start_the_state_of_a_single_worker_again(monkeypatch: pytest.MonkeyPatch) -> None:
     def count(name: str, how: str = "") -> tuple[int, str]:
         vars(sys)["count"] = vars(sys).get("count", 0) + 1
         if how == "prints":
@@ -137,6 +137,8 @@ def test_a_miss_does_not_start_the_state_of_a_single_worker_again() -> None:
             return future.exception() or future.result()
 
     write({"a": "text"})
+    assert third(1, "prints") == (3, "text")
+    monkeypatch.setattr("corpgrid._files.inputs._SMALL_BYTES", 1)
     assert third(1) == (3, "text")
     assert 'files=["a"]' in third(1, "prints").fix
     assert "gave other results" in third(1, "is random").message
@@ -215,7 +217,7 @@ def test_a_file_with_a_name_like_that_of_a_cache_is_not_dropped(name: str, monke
 @pytest.mark.slow
 def test_a_change_that_cannot_arrive_raises_unless_outputs_leaves_it_out() -> None:
     write({"a": ""})
-    assert "deleted a file" in str(run(os.remove, "a", files="a"))
+    assert "was deleted, but is a file of yours" in str(run(os.remove, "a", files="a"))
     assert run(lambda: os.remove("a") or write({"b": "", "c": ""}), files="a", outputs="b") is None
     assert sorted(os.listdir()) == ["a", "b"]
 
@@ -268,7 +270,7 @@ def test_empty_folders_modes_and_times_arrive() -> None:
 def test_links_arrive_as_links_also_in_a_second_run() -> None:
     write({"sent": "mine"})
     for name in ("one", "two"):
-        assert run(os.system, f"mkdir {name}; echo {name} > {name}/a; ln -s {name} latest; ln -s ../sent {name}/b", files="sent") == 0
+        assert run(os.system, f"mkdir {name}; echo {name} > {name}/a; ln -sfn {name} latest; ln -s ../sent {name}/b", files="sent") == 0
         assert [os.readlink("latest"), os.readlink(f"{name}/b")] == [name, "../sent"]
     assert run(read_or_default, "latest/a") == "two\n"
     assert "would replace" in str(run(write, {"two/b": "other"}))
@@ -279,7 +281,7 @@ def test_links_arrive_as_links_also_in_a_second_run() -> None:
 @pytest.mark.parametrize("target", [".", "..", "/etc/passwd", "private", "private/a", "nowhere", "out/../private"])
 def test_an_untrusted_device_links_only_to_what_it_has_had(target: str) -> None:
     write({"private/a": ""})
-    assert "not trusted" in str(run(lambda: write({"out/a": ""}) or os.symlink(target, "link")))
+    assert "not trusted" in str(run(lambda: write({"out/a": ""}) or os.symlink(target, "link"), max_tasks_per_child=1))
     assert os.listdir() == ["private"]
 
 
@@ -288,8 +290,8 @@ def test_a_change_of_an_unsent_path_is_not_lost(monkeypatch: pytest.MonkeyPatch)
     monkeypatch.syspath_prepend(Path.cwd())
     write({"old": "", "full/a": "", "full/.hidden": "", "plugins/one.py": "NAME = 1"})
     Path("empty").mkdir()
-    assert "cannot arrive here: old" in str(run(lambda: Path("old").unlink(missing_ok=True)))
-    assert "cannot arrive here: empty" in str(run(lambda: os.rmdir("empty")))
+    assert 'outputs=["old"]' in run(lambda: Path("old").unlink(missing_ok=True)).fix
+    assert (run(lambda: os.rmdir("empty")), Path("empty").exists()) == (None, False)
     assert type(run(lambda: os.mkdir("full"))) is FileExistsError
     assert run(lambda: os.makedirs("full", exist_ok=True), job={"network": {"allow": ["example.com"]}}) is None
     assert 'files=["full/.hidden"]' in run(lambda: shutil.copytree("full", "copy")).fix

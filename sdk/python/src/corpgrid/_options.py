@@ -4,6 +4,7 @@ import math
 import os
 import re
 import sys
+import time
 import warnings
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field, replace
@@ -107,6 +108,7 @@ class Options:
     outputs: tuple[str, ...] | None = None
     cwd: Path = field(default_factory=Path.cwd)
     """To which `files` and `outputs` are relative."""
+    created_at: int = field(default_factory=time.time_ns, compare=False)
 
     def __post_init__(self) -> None:
         if self.max_workers is not None and self.max_workers <= 0:
@@ -115,6 +117,8 @@ class Options:
             raise TypeError("max_tasks_per_child must be an integer")
         if self.max_tasks_per_child is not None and self.max_tasks_per_child < 1:
             raise ValueError("max_tasks_per_child must be >= 1")
+        if self.is_single and self.uses:
+            raise ValueError("a worker with uses ends when idle, so max_workers=1 cannot keep its state; add max_tasks_per_child=1")
         if not self.cpus > 0:
             raise ValueError("cpus must be greater than 0")
         if not isinstance(self.gpus, int) or self.gpus < 0:
@@ -149,8 +153,8 @@ class Options:
 
     @property
     def is_single(self) -> bool:
-        """Whether each call is due the state that the earlier ones have left. With `uses`, a worker ends whenever it is idle."""
-        return self.max_workers == 1 and self.max_tasks_per_child != 1 and not self.uses
+        """Whether each call is due the state that the earlier ones have left."""
+        return self.max_workers == 1 and self.max_tasks_per_child != 1
 
     @property
     def takes_default_system(self) -> bool:

@@ -6,7 +6,7 @@ import pickle
 import sys
 import threading
 import time
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Container, Iterable
 from pathlib import Path
 from typing import Any
 
@@ -17,7 +17,8 @@ from ._errors import RUN_MAIN_FIX, NotReproducibleError, StartError
 from ._file_set import upload_file_set, upload_times
 from ._files.inputs import Inputs
 from ._files.outputs import Outputs
-from ._files.project import InodeVersion, current_version
+from ._files.project import InodeVersion, current_version, is_same_file
+from ._files.record import Origin
 from ._files.updates import upload_updates
 from ._options import INITIALIZER, Options
 from ._outcomes import ONE_WORKER_FIX
@@ -25,7 +26,7 @@ from ._pickling import Packed, Packer, Reference, globals_of, pickle_whole
 from ._program.changes import Changes
 from ._program.secrets import secret_lines
 from ._program.top import current_top
-from ._worker.messages import CLIENT_PATHS_VARIABLE, INITIALIZER_FILE, SETUP_FILE, TIMES_FILE, Outcome, Settings, Setup, Update
+from ._worker.messages import CLIENT_PATHS_VARIABLE, INITIALIZER_FILE, SETUP_FILE, TIMES_FILE, Layout, Outcome, Settings, Setup, Update
 
 
 class Session:
@@ -40,6 +41,7 @@ class Session:
             options = dataclasses.replace(options, initializer=pickle_whole(options.start, INITIALIZER, top))
         self.connection = connection = connect()
         self._options = options
+        self._started_at = time.time_ns()
         self.packer = Packer(lambda name, data: upload_file_set(connection, {name: data}, is_named_by_hash=True))
         self.outputs = Outputs(connection, options)
         self.packer.top = top
@@ -56,10 +58,13 @@ class Session:
         self.spec: dict[str, Any] = {}
         self.may_repeat = self.defers = job.keys().isdisjoint(("network", "mounts", "secrets"))
         """Packages and files are sent when a call needs them, unless repeating it could have outside effects."""
+        self._is_due_project = options.is_single and self.may_repeat
+        self.detached_origin: Origin | None = None
+        """That of the files without the project, once a single worker has got it."""
         self.default_system: str | None = None
         """The system that a grid of one machine uses in place of Linux, if the options leave it to the grid."""
         try:
-            self.inputs.find(must_exist=True)
+            self.inputs.named_files(must_exist=True)
             self.count_workers()
             self.describe()
         except BaseException:
@@ -85,31 +90,64 @@ class Session:
                 systems=options.systems,
                 defers=self.defers and not options.is_single,  # A new environment may cost that worker its state.
                 wanted=self._wanted,
+                lists_public=True,
             )
             own, top = self.environment.own_files, self.packer.top
             self._changes.note_sent(own)
             settings, _ = self._take_settings()
-            layout, files, links = self.inputs.place(own, may_repeat=self.defers, start=top.folder if top else None)
-            self.packer.roots = tuple(client for client, _ in layout.roots if layout.translates)
-            self._package_data = [file for file in own.values() if file.suffix != ".py"]
-            self._versions = _versions_of([*files.values(), *self._package_data, *self.inputs.names])
-            self._unplaced = {*self._package_data} - {own[name] for _, names in layout.modules for name in names}
-            self.outputs.versions.clear()
-            bundles = upload_bundles(self.connection, files, links)
-            versions = {name: version[0] for name, file in files.items() if (version := self._versions[file])}
-            if versions:
-                listed = pickle.dumps([(name, modified, _private_mode(files[name])) for name, (_, modified, _) in versions.items()], 5)
-                bundles.insert(0, {"object": upload_file_set(self.connection, {TIMES_FILE: listed})})
             variables = [*self._changes.variables.items()]
             absent = [(name, self.environment.absent[name]) for name in sorted(self.environment.can_send)]
-            shared = Setup(layout, settings, variables, top.source if top else None, options.background, absent)
-            setup = {SETUP_FILE: pickle.dumps(shared, 5)}
-            setup |= {} if options.initializer is None else {INITIALIZER_FILE: options.initializer}
-            bundles.append({"object": upload_file_set(self.connection, setup)})
-            times = {"fileTimes": upload_times(self.connection, versions)} if versions else {}
-            self.spec = {**options.spec(self.environment.spec, bundles), **times}
-            # A brace must not start a placeholder.
-            self.spec["env"][CLIENT_PATHS_VARIABLE] = json.dumps(layout.mounts).replace("{", "\\u007b")
+            self._setup = Setup(Layout(), settings, variables, top.source if top else None, options.background, absent)
+            self._describe_files()
+
+    def _describe_files(self) -> None:
+        own = self.environment.own_files
+        layout, files, links = self._place(self.inputs)
+        self.packer.roots = tuple(client for client, _ in layout.roots if layout.translates)
+        self._package_data = [file for file in own.values() if file.suffix != ".py"]
+        self._versions = _versions_of([*files.values(), *self._package_data, *self.inputs.names])
+        self._unplaced = {*self._package_data} - {own[name] for _, names in layout.modules for name in names}
+        self.outputs.versions.clear()
+        self.outputs.links.clear()
+        self.spec = self._spec_of(layout, files, links)
+
+    def _place(self, inputs: Inputs) -> tuple[Layout, dict[str, Path], dict[str, str]]:
+        top = self.packer.top
+        return inputs.place(self.environment.own_files, may_repeat=self.defers, start=top.folder if top else None)
+
+    def _spec_of(self, layout: Layout, files: dict[str, Path], links: dict[str, str]) -> dict[str, Any]:
+        options = self._options
+        bundles = upload_bundles(self.connection, files, links)
+        versions = {name: version[0] for name, file in files.items() if (version := self._versions.get(file))}
+        if versions:
+            listed = pickle.dumps([(name, modified, _private_mode(files[name])) for name, (_, modified, _) in versions.items()], 5)
+            bundles.insert(0, {"object": upload_file_set(self.connection, {TIMES_FILE: listed})})
+        setup = {SETUP_FILE: pickle.dumps(self._setup._replace(layout=layout), 5)}
+        setup |= {} if options.initializer is None else {INITIALIZER_FILE: options.initializer}
+        bundles.append({"object": upload_file_set(self.connection, setup)})
+        times = {"fileTimes": upload_times(self.connection, versions)} if versions else {}
+        spec = {**options.spec(self.environment.spec, bundles), **times}
+        # A brace must not start a placeholder.
+        spec["env"][CLIENT_PATHS_VARIABLE] = json.dumps(layout.mounts).replace("{", "\\u007b")
+        return spec
+
+    def add_project(self) -> None:
+        """Before a call that is not detached. A single worker gets a small project at once, because a miss may cost it its state."""
+        with self._lock:
+            if self._is_due_project and self.inputs.add_small_project(self.outputs.returned.has):
+                self.detached_origin = self.detached_origin or self.inputs.origin
+                self._describe_files()
+            self._is_due_project = False
+
+    def detached_spec(self) -> dict[str, Any]:
+        """A detached map is recognized by its files, so it does not get those of `add_project`."""
+        with self._lock:
+            if self.detached_origin is None:
+                return self.spec
+            inputs = Inputs(self._options.cwd, self._options.files, self._options.outputs)
+            spec = self._spec_of(*self._place(inputs))
+            self.detached_origin = inputs.origin
+            return spec
 
     def refresh(self, is_thorough: bool, is_idle: bool) -> bool:
         """Updates `settings`, and returns whether the workers' code or files are outdated.
@@ -140,8 +178,14 @@ class Session:
     def catch_up(self) -> bool:
         """Returns whether a sent file is outdated for the calls that wait. A new file needs no search, because a call reports its miss."""
         with self._lock:
-            is_due = self.has_unexamined_files or self._options.is_single
-            return is_due and self._examine_files(self._versions, is_idle=False)
+            return self.has_unexamined_files and self._examine_files(self._versions, is_idle=False)
+
+    def has_newer_files(self) -> bool:
+        """Whether the successor of a single worker would get a file that differs from what that worker's calls could have found."""
+        with self._lock:
+            unsent = self.inputs.next_paths() - self._versions.keys() - self.inputs.sent
+            is_new = any(path.exists() and path.stat().st_ctime_ns > self._started_at for path in unsent)
+            return self._examine_files(self._versions, is_idle=False) or is_new
 
     def updates(self) -> tuple[list[Update], list[Reference]]:
         """For the next shard of a single worker: the files that have changed, except by its own calls."""
@@ -152,14 +196,15 @@ class Session:
             if not self.has_unexamined_files:
                 return [], []
             self.has_unexamined_files = False
-            folders = [*self.inputs.add_new(self._versions), *self.inputs.folders()]
-            named = {*self.inputs.find(), *self._package_data}
-            earlier, self._versions = self._versions, _versions_of({*named, *folders, *self._versions})
+            new = [*self.inputs.add_new(self._versions), *self.inputs.folders()]
+            named = {*self.inputs.named_files(), *self._package_data}
+            earlier, self._versions = self._versions, _versions_of({*named, *new, *self._versions}, self.outputs.links)
             changed = {path for path, version in self._versions.items() if version != earlier.get(path)}
             if outside := changed & self._unplaced:
                 message = f"The program has changed {min(outside)}, which the only worker cannot get without losing its state."
                 raise NotReproducibleError("NOT_SENT", message, fix=f"Keep that file below the working directory. {ONE_WORKER_FIX}")
-            edited = {path for path in changed if (old := earlier.get(path)) and (new := self._versions[path]) and old[1] == new[1]}
+            edited = {path for path in changed if is_same_file(path, earlier.get(path), self._versions[path])}
+            self.outputs.links -= changed
             return upload_updates(self.connection, self.inputs, changed, edited, named)
 
     def _examine_files(self, files: Iterable[Path], is_idle: bool) -> bool:
@@ -193,6 +238,10 @@ class Session:
         # The client has imported it after the environment was described, as happens in a notebook.
         if error.name in sys.modules and error.name not in self._modules:
             return True
+        # A library may have found it by an entry point.
+        if self.may_repeat and self.environment.can_send.get(error.name):
+            self._wanted |= {error.name}
+            return True
         if type(error.msg) is str and (note := self.environment.explain(error.name)):
             error.msg = f"{error.msg}. {note}"
         return False
@@ -203,5 +252,5 @@ def _private_mode(file: Path) -> int:
     return 0 if (mode := file.stat().st_mode) & 0o004 else mode & 0o777
 
 
-def _versions_of(files: Iterable[Path]) -> dict[Path, InodeVersion | None]:
-    return {file: current_version(file) for file in files}
+def _versions_of(files: Iterable[Path], links: Container[Path] = ()) -> dict[Path, InodeVersion | None]:
+    return {file: current_version(file, links) for file in files}

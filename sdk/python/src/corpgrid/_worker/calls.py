@@ -127,6 +127,7 @@ class Runner:
         self._settings.start(settings)
         with self._settings.loading():
             load_globals()
+        self._folder.discard_deletions()
         if self._initializer:
             try:
                 with self._settings.loading():
@@ -210,11 +211,9 @@ class Runner:
                 given = load(settings, files)
                 if self._state is None:
                     self.start(given, lambda: load_script(function, files))
-                elif given.state != self._state:
-                    # A pool's only worker keeps its state, and the variables and arguments with which it has started.
-                    lasting = given.state._replace(variables=self._state.variables, arguments=self._state.arguments)
-                    if not (shard.turn and self._calls and lasting == self._state):
-                        raise script_state.Outdated
+                # A pool's only worker keeps its state, and the settings, variables and arguments with which it has started.
+                elif given.state.changes != self._state.changes if shard.turn and self._calls else given.state != self._state:
+                    raise script_state.Outdated
                 if self._failed_start:
                     return self._failed_start
                 self._settings.follow(given)

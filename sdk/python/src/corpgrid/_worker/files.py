@@ -17,6 +17,7 @@ import stat
 import sys
 import tempfile
 import time
+import traceback
 import types
 import weakref
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
@@ -25,7 +26,7 @@ from typing import Any
 from .._errors import OutputError
 from . import background, paths
 from .encode import OversizeError
-from .messages import CONTINUED, Layout, Search, Update
+from .messages import CONTINUED, DELETED, Layout, Search, Update
 from .patterns import found_by, has_wildcard, is_cache, is_home_cache, literal_start, matches
 from .scan import FOLDER, Version, exists_unrecorded, mode_of, mount_points, scan, unrecorded
 from .system import STAND_IN_MODE, descriptors_of, make_stand_in, remove_unless_open
@@ -79,6 +80,10 @@ def _must_be_new() -> bool:
             return False
         frame = frame.f_back
     return True
+
+
+def _is_importing() -> bool:
+    return any(frame.f_code.co_filename == "<frozen importlib._bootstrap>" for frame, _ in traceback.walk_stack(None))
 
 
 def _import_own_modules(modules: Sequence[str], folder: str) -> None:
@@ -138,6 +143,10 @@ class WorkFolder:
         """The open files that may be outputs."""
         self._strays: list[str] = []
         self._discarded: dict[str, bytes] = {}
+        self._ignored: set[str] = set()
+        """The written files that a scan has found, and that have not arrived."""
+        self._has_removed = False
+        """Whether Python code has removed or renamed a sent path since the last whole scan."""
         self._is_updating = False
         self._known = self._scan_all()
         self.discard_writes()
@@ -164,6 +173,8 @@ class WorkFolder:
         self._exclusive.clear()
         self._private.clear()
         self._sent = set(self._known)
+        self._start_has_removed = False
+        """Whether the initializer or an import in a call has removed a sent path. Each new worker would do that again."""
         self._modes = {folder: mode_of(folder) for folder in self._folders_of(self._sent)}
         """Of the sent folders, and zero for one whose mode the call has set."""
         self._digests: dict[str, bytes] = {}
@@ -186,9 +197,16 @@ class WorkFolder:
         for path in self.written:
             self._known.update(scan(path))
         self._discard(list(self.written))
+        self.discard_deletions()
         self.written.clear()
         self._exclusive.clear()
         self._private.clear()
+
+    def discard_deletions(self) -> None:
+        """After imports, which the client has run too."""
+        for path in self._gone():
+            self._forget(path.removesuffix(os.sep), self._name_of(path))
+        self._start_has_removed = False
 
     def _discard(self, files: list[str]) -> None:
         """A file that was used before it was written stands for the client's only if that has the same content. A log is not compared."""
@@ -211,6 +229,7 @@ class WorkFolder:
     def keep_files(self) -> None:
         """After the initializer, whose files all calls need. Those outside the working directory are downloads, and no results."""
         self._private.clear()
+        self._start_has_removed = bool(self._gone())
         self._sent.update(now := self._scan_all())
         self._known.update({path: version for path, version in now.items() if not path.startswith(os.path.join(self._cwd, ""))})
 
@@ -220,6 +239,8 @@ class WorkFolder:
         for name, mode, size, modified, content, is_in_place in updates:
             if (path := os.path.normpath(os.path.join(self._cwd, name))) in self._continued and content is None:
                 continue
+            if is_in_place and content is None and descriptors_of([path]):  # Calls would go on with the old content.
+                self._note_missing(path)
             stays = is_in_place and content and os.path.isfile(path) and os.access(path, os.R_OK | os.W_OK) and not os.path.islink(path)
             if os.path.isdir(path) and not os.path.islink(path):
                 if not stat.S_ISDIR(mode):
@@ -227,11 +248,8 @@ class WorkFolder:
             elif os.path.lexists(path) and not stays:
                 os.remove(path)
                 self._continued.pop(path, None)
-            for known in (self._known, self._stand_ins, self._modes):
-                known.pop(path, None)
-            self._known.pop(path + os.sep, None)
-            self._digests.pop(name, None)
-            self._sent -= {path, path + os.sep}
+            self._forget(path, name)
+            self._stand_ins.pop(path, None)
             if not mode:
                 if exists_unrecorded(os.path.dirname(path)):
                     self._known[os.path.join(os.path.dirname(path), "")] = FOLDER
@@ -272,6 +290,8 @@ class WorkFolder:
                     self._exclusive.append(glob.escape(self._name_of(os.fsdecode(args[0]))))
                 if event == "os.chmod" and is_own_caller("os", "pathlib", "corpgrid") and os.path.isdir(args[0]):
                     self._modes[os.path.abspath(os.fsdecode(args[0]))] = 0
+                if event in _CHANGES and event != "os.chmod":
+                    self._note_removal(os.path.abspath(os.fsdecode(args[0])))
                 self._note_write(os.fsdecode(args[_NEW_PATHS.get(event, 0)]), is_new=event in _NEW_PATHS)
         elif event in background.STARTS:
             background.has_started = True
@@ -296,6 +316,11 @@ class WorkFolder:
                 is_source = path.endswith(".py") and not self._is_inside(path)
                 if keeps and path not in self._known and not is_source and not os.access(path, os.F_OK):
                     self._note_missing(given, is_check=not args[2] & _WRITES)
+
+    def _note_removal(self, path: str) -> None:
+        if path in self._sent or path in self._modes:
+            self._has_removed = True
+            self._start_has_removed |= _is_importing()
 
     def _open_stand_in(self, path: str, flags: int) -> None:
         if flags & os.O_TRUNC and sys.platform != "win32":
@@ -339,9 +364,12 @@ class WorkFolder:
         """The payload of `Outcome.FILES`. Without `is_whole`, it looks only for `outputs`. A cache counts if the `result` names it.
 
         Removes the new ones, so that what a call finds does not depend on the calls that its worker ran before. A single worker `keeps`
-        them instead, except links. Its scans grow with each output, so if it `is_hurried`, it looks only at what Python code has written.
+        them instead, except links that `outputs` might follow. Its scans grow with each output, so if it `is_hurried`, it looks only at
+        what Python code has written.
         """
         self._flush()
+        starts: dict[str, str] = {}
+        is_hurried = is_hurried and not self._has_removed  # Both halves of a renaming arrive together, or neither does.
         if is_hurried and not self._private and all(self._is_in_sent_folder(p) or os.path.dirname(p) in self.written for p in self.written):
             is_whole = False
             now = dict(each for path in filter(self._is_in_sent_folder, self.written) if path not in self._modes for each in scan(path))
@@ -354,9 +382,6 @@ class WorkFolder:
             )
         else:
             now = self._scan_all() if is_whole else {}
-            gone = {path for path in self._sent - now.keys() if not os.path.isdir(path)} if is_whole else set()
-            self._sent -= gone
-            self._strays += [self._name_of(path) for path in gone if not self._is_cache(path)]
             self._strays += [path for path in self._private if os.path.isfile(path)]
         changed = {path: version for path, version in now.items() if self._known.get(path) != version}
         found = {path for path in changed if not path.endswith(os.sep) and self._is_output(path, result)}
@@ -368,6 +393,10 @@ class WorkFolder:
             }
             self._exclusive += [glob.escape(self._name_of(path)) for path in unread.values()]
             found -= unread.keys()
+        self._ignored.update(changed)
+        self._ignored -= found
+        scanned = "" if self.patterns is None else tuple(starts)
+        deleted, refusal = self._take_deleted(self._gone(now, scanned), found) if is_whole else ({}, None)
         folders = {path for path in changed if path.endswith(os.sep) and self._is_output_folder(path)}
         details = self._details_of({path: changed[path] for path in found | folders})
         modes = self._take_modes() if is_whole else {}
@@ -379,8 +408,8 @@ class WorkFolder:
         is_small = sum(changed[path][1] - self._continued.get(path, 0) for path in found) <= limit
         contents = {self._name_of(path): self._content_of(path) for path in sorted(found) if is_small}
         kept = next(filter(None, map(paths.worker_path_in, contents.values())), None)
-        if keeps and is_small and not kept:
-            self._keep({path for path in found if not stat.S_ISLNK(changed[path][2])})
+        if keeps and is_small and not kept and not refusal:
+            self._keep({path for path in found | folders if self.patterns is None or not stat.S_ISLNK(changed[path][2])})
         # What is still written to a removed file would be lost.
         for path in (removed := remove_unless_open(found - self._sent - background.held_open(found))):
             del self._known[path]
@@ -392,10 +421,53 @@ class WorkFolder:
         if kept:
             message = f"A binary file of the call contains the worker's path {kept}, which cannot be translated there."
             raise OutputError("OUTPUT_REFUSED", message, fix="Pass and store relative paths.")
-        bases = {name: digest for name, digest in self._digests.items() if name in contents}
+        if refusal:
+            raise refusal
+        bases = deleted | {name: digest for name, digest in self._digests.items() if name in contents}
         self._digests.update((name, hashlib.sha256(contents[name]).digest()) for name in map(self._name_of, found - removed))
-        contents |= dict.fromkeys([*modes, *(f"{self._name_of(path)}/" for path in folders)], b"")
-        return contents, bases, [*updated, *modes], details | modes
+        contents |= dict.fromkeys([*deleted, *modes, *(f"{self._name_of(path)}/" for path in folders)], b"")
+        return contents, bases, [*updated, *modes], details | modes | dict.fromkeys(deleted, (DELETED, 0))
+
+    def _gone(self, found: Iterable[str] = (), starts: str | tuple[str, ...] = "") -> list[str]:
+        """The sent files and folders that no longer exist. Those that a scan has `found` need no check."""
+        missing = self._sent.difference(found).union(folder + os.sep for folder in self._modes)
+        return [path for path in missing if path.startswith(starts) and not mode_of(path)]
+
+    def _take_deleted(self, gone: list[str], outputs: set[str]) -> tuple[dict[str, bytes], OutputError | None]:
+        """The deletions that are outputs, by name and with the earlier hashes, and the reason why they must not arrive."""
+        deleted, versions = {}, set[Version | None]()
+        for path in gone:
+            name = self._name_of(path)
+            if self.patterns is None and (os.path.isabs(name) or name.startswith("../")):
+                self._strays += [] if self._is_cache(path) else [name]
+            elif not self._is_cache(path) if self.patterns is None else any(matches(pattern, name) for pattern in self.patterns):
+                deleted[f"{name}/" if path.endswith(os.sep) else name] = self._digests.get(name, b"")
+                versions.add(self._known.get(path))
+            self._forget(path.removesuffix(os.sep), name)
+        refusal = self._refusal_of(min(deleted), versions, outputs) if deleted else None
+        self._has_removed = self._start_has_removed = False
+        return deleted, refusal
+
+    def _refusal_of(self, deleted: str, versions: set[Version | None], outputs: set[str]) -> OutputError | None:
+        """A file that stays here may be the only copy of a deleted one. Without `outputs`, only a moved one counts, as in a cache."""
+        if self._start_has_removed:
+            message = f"The initializer or an import has deleted {deleted}, and each new worker would do that again."
+            return OutputError("OUTPUT_REFUSED", message, fix="Delete it in the program.")
+        for path, version in self._scan_all().items():
+            stays = path not in outputs and (path in self._ignored or self._known.get(path) != version)
+            if stays and version != FOLDER and (self.patterns is not None or version in versions):
+                message = f"The call has deleted {deleted}, but {self._name_of(path)} would stay on its worker, and may be the only copy."
+                return OutputError("OUTPUT_REFUSED", message, fix="Add that file to outputs=, or remove it in the call.")
+        return None
+
+    def _forget(self, path: str, name: str) -> None:
+        """A stand-in stays known, because a call may have moved it."""
+        for known in (self._known, self._modes):
+            known.pop(path, None)
+        self._known.pop(path + os.sep, None)
+        self._digests.pop(name, None)
+        self._ignored.discard(path)
+        self._sent -= {path, path + os.sep}
 
     def _is_in_sent_folder(self, path: str) -> bool:
         return (folder := os.path.dirname(path)) == self._cwd or folder in self._modes
