@@ -18,6 +18,7 @@ import { rename } from '#runtime/os/rename.ts';
 
 import { capturedSearches } from './captured-outputs.ts';
 import { findOutputs, type Found, type FoundFile, type Refuse, refuseUnread, type Search } from './find-outputs.ts';
+import { hasOuterLeftovers } from './outer-leftovers.ts';
 import { type OutputEntry, writeFileSet } from './write-file-set.ts';
 
 export interface Collection extends Search, Partial<Collecting>, Pick<LeftFiles, 'linked'> {
@@ -30,6 +31,8 @@ export interface Collection extends Search, Partial<Collecting>, Pick<LeftFiles,
   /** If nothing is found, no file set is written. */
   readonly skipsEmpty?: boolean;
   readonly outgoing?: Paced | undefined;
+  /** As in `TreeFiles`. */
+  readonly tmp?: string;
   /** The file to write the file set to. */
   readonly outputPath: string;
   /** The folder from which large files may be moved into the output instead of being copied. */
@@ -95,7 +98,9 @@ async function findAll(collection: Collection, refuse: Refuse): Promise<Found[]>
       else refuse(entry.path, `cannot be collected, because ${problem}`, 'rename it');
     }
   }
-  return all;
+  return (await hasOuterLeftovers(collection, all))
+    ? all.map((each) => (each.type === 'deleted' ? { ...each, omitsWrites: true } : each))
+    : all;
 }
 
 function cachesNote(caches: readonly string[]): string {

@@ -80,6 +80,29 @@ it('an empty folder beside the project counts', async () => {
   expect(await shell("corpgrid run -- sh -c 'mkdir ../lock || echo busy'")).toMatchObject({ code: 0, stdout: 'busy\n' });
 });
 
+it.for([
+  ['mv {file} /tmp/', 1],
+  ['mkdir -p ~/.archive; gzip -c {file} > ~/.archive/{name}.gz; rm {file}', 1],
+  ['mkdir -p ~/.cache/tool; echo state > ~/.cache/tool/x; gzip {file}', 0],
+] as const)('--apply after `%s` loses no input', async ([script, code]) => {
+  const { shell } = await home({ 'project/a.txt': 'precious' });
+  const run = await shell(`corpgrid run --apply --each a.txt -- sh -c '${script}'`);
+  expect([run.code, (await shell('zcat -f a.txt*')).stdout], run.stderr).toEqual([code, 'precious']);
+});
+
+it('an edit outside the project counts although it keeps the time', async () => {
+  const { shell } = await home({ 'lib/a': 'text' });
+  const run = await shell("corpgrid run -- sh -c 'cp -p ../lib/a /tmp/a; echo more >> ../lib/a; touch -r /tmp/a ../lib/a; rm /tmp/a'");
+  expect([run.code, run.stderr]).toEqual([1, expect.stringContaining('lib/a outside the working directory')]);
+  const link = await shell("corpgrid run -- sh -c 'cat ../lib/a; ln -s a ../lib/latest'");
+  expect([link.code, link.stderr]).toEqual([1, expect.stringContaining('lib/latest outside the working directory')]);
+});
+
+it('expands a quoted ~ in --exclude', async () => {
+  const { shell } = await home({ 'store/a.txt': 'open', 'store/b.db': 'private' });
+  expect(await shell("corpgrid run --exclude '~/store/*.db' -- sh -c 'cat ~/store/*'")).toMatchObject({ code: 0, stdout: 'open' });
+});
+
 it('needs two trials for an ignored folder of each sample', async () => {
   const files = Object.fromEntries(Array.from({ length: 12 }, (_, n) => [`project/data/s${n}/${n}.fq`, `${n}\n`]));
   const { shell } = await home({ ...files, 'project/.gitignore': 'data' });

@@ -40,7 +40,7 @@ export async function outerWrites(
       const isSkipped = entry.name.startsWith('.') || isCache || IN_TEMPORARY_FOLDER.test(location);
       if (isSkipped && !leadsToUser(userFolders, location)) continue;
       if (entry.isDirectory()) folders.push(location);
-      if (!entry.isFile() || GENERATED_ETC.some((name) => location === `/etc/${name}`)) continue;
+      if (!(entry.isFile() || entry.isSymbolicLink()) || GENERATED_ETC.some((name) => location === `/etc/${name}`)) continue;
       await shareEventLoop();
       const isUnchanged = ifPossible(() => isInput(location, lstatSync(outside + location))) === true;
       if (!isUnchanged && !isDeclared(OUTER_OUTPUTS + location) && written.push(location) >= MAX_FOUND_FILES) return written;

@@ -42,6 +42,7 @@ function isLinkedInput({ tree, own, linked }: BorrowedSandbox, location: string)
   const statsOf = (each: string): Stats | undefined =>
     ifPossible(() => lstatSync(nameOf(each).startsWith('../') ? `${outside}${each}` : path.join(workdir, nameOf(each))));
   const input = own.entries.get(nameOf(location));
+  if (input?.kind === 'link' && statsOf(location)?.isSymbolicLink()) return true;
   if (input !== undefined && hasTime(statsOf(location)?.mtimeMs ?? NaN, input.time)) return true;
   return linked.outerTargets.entries().some(([link, target]) => leadsToUser([location], target) && statsOf(link)?.isSymbolicLink());
 }
@@ -54,14 +55,18 @@ function foldersOf({ tree: { environment } }: BorrowedSandbox): string[] {
 /** Says which files outside the working directory and the temporary folders would be lost, if any. */
 export async function lostResults(borrowed: BorrowedSandbox, { outputs = [] }: PreparedProcess): Promise<string | null> {
   const { tree, captured, shared } = borrowed;
-  const { outside } = tree.files();
+  const { outside, seenAs = [] } = tree.files();
   if (outside === undefined || captured === undefined) return null;
   let movedByName: Map<string, WorkEntry[]> | undefined;
-  function isInput(location: string, { size, mtimeMs }: Stats): boolean {
+  function isInput(location: string, stats: Stats): boolean {
+    const { size, mtimeMs } = stats;
     if (isLinkedInput(borrowed, location)) return true;
     const original = captured?.plan.entries.get(location.slice(1));
-    // A mount point is empty, and has the default time.
-    if ((original !== undefined || size === 0) && hasTime(mtimeMs, original?.time)) return true;
+    // The sandbox has links of its own in the root.
+    if (stats.isSymbolicLink()) return original?.kind === 'link' || seenAs.includes(location) || location.lastIndexOf('/') === 0;
+    // A mount point is empty, and has the default time. `strip -p` keeps the time.
+    const givenSize = original?.kind === 'file' ? ifPossible(() => lstatSync(path.join(original.layer, original.path)).size) : undefined;
+    if ((original === undefined ? size === 0 : size === (givenSize ?? size)) && hasTime(mtimeMs, original?.time)) return true;
     movedByName ??= Map.groupBy(
       [...shared.entries.values()].filter((entry) => isBelowLink(borrowed, entry.path)),
       (entry) => path.posix.basename(entry.path),

@@ -6,6 +6,7 @@ import { ifPossible } from '#runtime/errors.ts';
 import { literalStartOf } from '#runtime/files/glob.ts';
 import { parentsOf } from '#runtime/files/relative-path.ts';
 
+import { isPackageFile } from '../file-rules/secrets.ts';
 import { excludedBy, excludedOutsideBy } from '../pack/excluded.ts';
 import { pathBelow, withRealParent } from '../pack/find-inputs.ts';
 import { isFolder } from '../pack/walk-files.ts';
@@ -13,12 +14,18 @@ import { isFolder } from '../pack/walk-files.ts';
 /** Links outside the project may form a cycle. */
 const MAX_CHAINED_LINKS = 4;
 
+/** A pattern such as `tests` or `*.json` means the user's own files. */
+function isSoftware(location: string, below: string): boolean {
+  return isSystemPath(location) || isPackageFile(location) || /^\.|^opt\/|conda|mamba|miniforge/.test(below);
+}
+
 /** Applies a job's `exclude` to real paths. One outside the project also has the names under which the known links lead to it. */
 export class ExcludedPaths {
   readonly #workdir: string;
   readonly #isEmpty: boolean;
   readonly #matches: (name: string) => boolean;
   readonly #matchesOutside: ((name: string) => boolean) | undefined;
+  readonly #matchesAnywhere: (name: string) => boolean;
   /** By the real path at which they end. */
   readonly #links = new Map<string, Set<string>>();
 
@@ -27,6 +34,7 @@ export class ExcludedPaths {
     this.#isEmpty = patterns.length === 0;
     this.#matches = excludedBy(patterns);
     this.#matchesOutside = excludedOutsideBy(patterns);
+    this.#matchesAnywhere = excludedBy(patterns.filter((pattern) => !/\/./.test(pattern.replace(/^!?\*\*\//, ''))));
     for (const pattern of patterns) this.addLinksTo(path.join(workdir, literalStartOf(pattern)));
   }
 
@@ -51,7 +59,10 @@ export class ExcludedPaths {
   #hasAlias(location: string, suffix: string, links: number): boolean {
     const name = pathBelow(this.#workdir, location);
     if (name !== null) return name !== '' && this.#matches(name + suffix);
-    if (this.#matchesOutside?.(path.relative(this.#workdir, location).replaceAll(path.sep, '/') + suffix)) return true;
+    const relative = path.relative(this.#workdir, location).replaceAll(path.sep, '/') + suffix;
+    if (this.#matchesOutside?.(relative)) return true;
+    const below = relative.replace(/^(\.\.(\/|$))+/, '');
+    if (!isSoftware(location, below) && this.#matchesAnywhere(below)) return true;
     const ends = links === 0 ? [] : parentsOf(`${location.replaceAll(path.sep, '/')}/`).map((each) => path.normalize(each));
     return ends.some((end) =>
       [...(this.#links.get(end) ?? [])].some((link) => this.#hasAlias(link + location.slice(end.length), suffix, links - 1)),

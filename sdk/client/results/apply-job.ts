@@ -233,7 +233,11 @@ function unsafeChanges(all: readonly ShardChange[], applied: ReadonlySet<string>
     const isMoved = applied.has(movedTo) && (created.has(movedTo) || !incomplete.has(report.shard));
     if (!isLost || isMoved || !applied.has(path)) return [];
     const deleted = `${shardLabel(report)} ${after === undefined ? 'deleted' : 'replaced'} it, but`;
-    if (omitsWrites) return { path, reason: `${deleted} wrote files in a cache or outside --output. Name those with --output too` };
+    if (omitsWrites)
+      return {
+        path,
+        reason: `${deleted} wrote files in a cache, outside the project or outside --output. Name those with --output too, or remove them in the command`,
+      };
     return incomplete.has(report.shard) ? { path, reason: `${deleted} some of its other changes were not applied` } : [];
   });
 }

@@ -1,5 +1,6 @@
 import { randomUUID } from 'node:crypto';
 import { existsSync } from 'node:fs';
+import { homedir } from 'node:os';
 
 import { whileUploading } from '#bin/commands/jobs/background-upload.ts';
 import { finishRun } from '#bin/commands/jobs/finish-run.ts';
@@ -38,6 +39,8 @@ export async function runJob(operands: readonly string[], typed: readonly string
   const { written, job } = jobOfFlags(command, {
     ...options,
     out: prefixOf(options),
+    // A shell does not expand `~` in a quoted pattern.
+    ...(options.exclude && { exclude: options.exclude.map((pattern) => pattern.replace(/^~(?=\/)/, () => homedir())) }),
     ...(options.from && { from: await findSources(options) }),
   });
   const json = options.json === true;

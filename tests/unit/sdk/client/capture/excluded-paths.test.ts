@@ -11,6 +11,12 @@ it.each([
   ['../*', '/usr/bin/env', false],
   ['../**/*.json', '/usr/lib/a.json', false],
   ['*.json', '/usr/lib/a.json', false],
+  ['*.db', '/home/ana/store/a.db', true],
+  ['private', '/mnt/lab/private/a', true],
+  ['/private', '/home/ana/private/a', false],
+  ['ana', '/home/ana/store/a.db', false],
+  ['tests', '/home/ana/env/lib/python3.15/site-packages/numpy/tests/a.py', false],
+  ['lib', '/home/ana/.local/lib/a.so', false],
 ])('the pattern %s and the path %s', (pattern, location, expected) => {
   expect(new ExcludedPaths('/home/ana/project', [pattern]).has(location)).toBe(expected);
 });
