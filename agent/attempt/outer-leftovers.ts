@@ -10,6 +10,7 @@ import type { Found } from './find-outputs.ts';
 
 /** Where programs leave files of their own. */
 const OF_TOOLS = /(^|\/)(\.|hsperfdata_|pytest-of-)|cache|^\/?etc\//i;
+const ARCHIVE = /\.(t?gz|t?bz2?|t?xz|zst|zip|tar|7z|gpg)$/i;
 
 export interface Leftovers extends Partial<Pick<TreeFiles, 'workdir' | 'tmp' | 'outside' | 'readyMs'>>, Pick<LeftFiles, 'linked'> {
   readonly layers: readonly Layer[];
@@ -17,7 +18,7 @@ export interface Leftovers extends Partial<Pick<TreeFiles, 'workdir' | 'tmp' | '
 
 /**
  * Whether a command may have moved or packed a deleted input into a file outside its working directory, which is discarded. Among the files
- * of tools, only one with the size or the stem of such an input counts.
+ * of tools, only archives count, and files with the size or the stem of such an input.
  */
 export async function hasOuterLeftovers(
   { workdir, tmp, outside, readyMs = 0, layers, linked }: Leftovers,
@@ -43,7 +44,7 @@ export async function hasOuterLeftovers(
           ? ifPossible(() => lstatSync(location))
           : undefined;
       const isWritten = stats !== undefined && stats.size > 0 && stats.ctimeMs >= readyMs;
-      if (isWritten && (!OF_TOOLS.test(name) || marks.has(stats.size) || marks.has(stemOf(name)))) return true;
+      if (isWritten && (!OF_TOOLS.test(name) || ARCHIVE.test(name) || marks.has(stats.size) || marks.has(stemOf(name)))) return true;
       await shareEventLoop();
     }
   return false;

@@ -249,7 +249,7 @@ export interface CommandChecks {
   /** The shard's own file or folder, or ''. */
   readonly ownPath: string;
   /** As in `CaptureIndex`. */
-  readonly attributes: readonly (readonly [path: string, size: number, modifiedMs: number])[];
+  readonly attributes: readonly (readonly [path: string, size: number, modifiedMs: number, mode: number])[];
   /** As in `Capture`. */
   readonly hasUnsentInput: boolean;
   readonly inputType: '' | 'pipe' | 'file' | 'terminal';

@@ -87,8 +87,10 @@ export const CaptureIndex = z.object({
   absent: z.array(z.string()),
   /** The links whose targets the bundles have in another form, with their real targets. The stand-in of a link has the target `STAND_INS`. */
   links: z.array(z.tuple([z.string(), z.string().regex(/^[^\0]{1,1024}$/)])),
-  /** Some stand-ins of the working directory, with their sizes and times in ms. A command may ask for those of a secret, which no repair can send. */
-  attributes: z.array(z.tuple([z.string().regex(/^[^\0]+$/), z.number().int().nonnegative(), z.number().int()])).optional(),
+  /** Some stand-ins of the working directory, with their sizes, times in ms and modes. A command may ask for those of a secret, which no repair can send. */
+  attributes: z
+    .array(z.tuple([z.string().regex(/^[^\0]+$/), z.number().int().nonnegative(), z.number().int(), z.number().int()]))
+    .optional(),
 });
 export type CaptureIndex = z.infer<typeof CaptureIndex>;
 

@@ -63,8 +63,8 @@ it.for(['mv {file} done/', 'cp -r {file} done/; rm -r {file}'])(
 
 it('a command may look at a secret without reading it', async () => {
   const { shell } = await home({ 'project/.gitignore': '.env', 'project/.env': 'DB_PASSWORD=made-up-hunter2\n' });
-  const looks = `stat -c "%s %Y %F" .env; test -s .env -a -r .env && perl -le "print -s q(.env)"; find . -name .env -size +0`;
-  const run = await shell(`corpgrid run -- sh -c '${looks}'`);
+  const looks = `stat -c "%s %Y %F %a" .env; test -s .env -a -r .env && perl -le "print -s q(.env)"; find . -name .env -size +0`;
+  const run = await shell(`chmod 640 .env; corpgrid run -- sh -c '${looks}'`);
   expect(run, run.stderr).toMatchObject({ code: 0, stdout: (await shell(looks)).stdout, warnings: [], trials: 0 });
   for (const reads of ['test -s .env && . ./.env', 'tar cf all.tar .env', 'chmod 600 .env', 'mv .env other'])
     expect(await shell(`corpgrid run -- sh -c '${reads}; true'`), reads).toMatchObject({
@@ -82,7 +82,7 @@ it('an empty folder beside the project counts', async () => {
 
 it.for([
   ['mv {file} /tmp/', 1],
-  ['mkdir -p ~/.archive; gzip -c {file} > ~/.archive/{name}.gz; rm {file}', 1],
+  ['mkdir -p ~/.archive; gzip -c {file} > ~/.archive/old.gz; rm {file}', 1],
   ['mkdir -p ~/.cache/tool; echo state > ~/.cache/tool/x; gzip {file}', 0],
 ] as const)('--apply after `%s` loses no input', async ([script, code]) => {
   const { shell } = await home({ 'project/a.txt': 'precious' });
@@ -96,6 +96,14 @@ it('an edit outside the project counts although it keeps the time', async () => 
   expect([run.code, run.stderr]).toEqual([1, expect.stringContaining('lib/a outside the working directory')]);
   const link = await shell("corpgrid run -- sh -c 'cat ../lib/a; ln -s a ../lib/latest'");
   expect([link.code, link.stderr]).toEqual([1, expect.stringContaining('lib/latest outside the working directory')]);
+});
+
+it('a name that excludes a folder outside the project too is no silent miss', async () => {
+  const { shell } = await home({ 'data/ref': 'ref', 'project/data/large': '' });
+  const run = (flags: string) => shell(`corpgrid run ${flags} -- sh -c 'cat ../data/*; true'`);
+  expect(await run('--exclude data')).toMatchObject({ code: 1, stdout: '', miss: expect.stringContaining('start the pattern with /') });
+  expect(await run('--exclude data ../data')).toMatchObject({ code: 0, stdout: '' });
+  expect(await run('--exclude /data')).toMatchObject({ code: 0, stdout: 'ref' });
 });
 
 it('expands a quoted ~ in --exclude', async () => {

@@ -62,8 +62,9 @@ export async function lostResults(borrowed: BorrowedSandbox, { outputs = [] }: P
     const { size, mtimeMs } = stats;
     if (isLinkedInput(borrowed, location)) return true;
     const original = captured?.plan.entries.get(location.slice(1));
-    // The sandbox has links of its own in the root.
-    if (stats.isSymbolicLink()) return original?.kind === 'link' || seenAs.includes(location) || location.lastIndexOf('/') === 0;
+    // The sandbox has links of its own in the root, and gives those of an image the default time.
+    if (stats.isSymbolicLink())
+      return original?.kind === 'link' || hasTime(mtimeMs, undefined) || seenAs.includes(location) || location.lastIndexOf('/') === 0;
     // A mount point is empty, and has the default time. `strip -p` keeps the time.
     const givenSize = original?.kind === 'file' ? ifPossible(() => lstatSync(path.join(original.layer, original.path)).size) : undefined;
     if ((original === undefined ? size === 0 : size === (givenSize ?? size)) && hasTime(mtimeMs, original?.time)) return true;

@@ -16,7 +16,7 @@ my %FLAGS_AT = (newfstatat => 1, statx => 0, faccessat2 => 1, utimensat => 1, fc
 my ($on_use, $on_file);
 # For a shard. $system matches the system folders, unless they are captured too.
 my ($is_checked, $system);
-# By name and then by path: the size and the time of a stand-in.
+# By name and then by path: the size, the time and the mode of a stand-in.
 my %attributes;
 # By path: the known folders, those that the command has made, the calls that need no further look, and the uses that were passed on.
 my (%is_folder, %made, %followed, %told, $followed_bytes);

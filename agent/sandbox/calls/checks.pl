@@ -99,7 +99,7 @@ sub describe_stand_in {
   my $named = $attributes{ $path =~ s{.*/}{}sr };
   return unless $named && $name =~ /stat(?:at|x)?\z|access|readlink|xattr/;
   my (undef, $real) = resolve($pid, $path, $follows);
-  my ($size, $ms) = @{ $named->{$real} or return };
+  my ($size, $ms, $mode) = @{ $named->{$real} or return };
   return if -s $real || (stat _)[9] != $STAND_IN_TIME;
   return 1 unless $name =~ /stat/;
   my $answer = "\0" x ($name eq 'statx' ? 256 : $ARCH eq 'x64' ? 144 : 128);
@@ -107,6 +107,7 @@ sub describe_stand_in {
   if ($name eq 'statx') { syscall $call_number, $AT_FDCWD, $real, 0, $later[1], $answer }
   elsif ($name eq 'newfstatat') { syscall $call_number, $AT_FDCWD, $real, $answer, 0 }
   else { syscall $call_number, $real, $answer }
+  substr $answer, $name eq 'statx' ? 28 : $ARCH eq 'x64' ? 24 : 16, 2, pack 'S', $mode;
   substr $answer, $size_at, 8, pack 'q', $size;
   substr $answer, $blocks_at, 8, pack 'q', 8 * int(($size + 4095) / 4096);
   substr $answer, $time_at, 12, pack 'q L', ($ms - $ms % 1000) / 1000, $ms % 1000 * 1e6;
@@ -132,7 +133,7 @@ sub start_checks {
   (my $input_path, my $pattern, $home, $project, $own_path, my @fields) = @_;
   my @attributes = take_list(\@fields);
   %attributes = ();
-  while (my ($path, @values) = splice @attributes, 0, 3) { $attributes{ $path =~ s{.*/}{}sr }{$path} = \@values }
+  while (my ($path, @values) = splice @attributes, 0, 4) { $attributes{ $path =~ s{.*/}{}sr }{$path} = \@values }
   $system = $pattern && qr/$pattern/;
   forget_uses();
   forget_connections();

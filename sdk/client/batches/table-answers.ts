@@ -81,7 +81,8 @@ export class TableAnswers {
       this.#add(id, answer, weights);
       if (weights !== undefined && at >= latest) [this.weights, latest] = [weights, at];
       if (age === 'this run') this.#newestAt = latest;
-      if (server !== undefined) this.#observe(`${age === 'earlier' ? batch.id : age} ${server.device}`, server);
+      if (server !== undefined)
+        this.#observe(`${age === 'earlier' ? (batch.metadata?.['run'] ?? batch.id) : age} ${server.device}`, server);
     }
     for await (const line of linesOfFile<ResponseLine>(this.#api, batch.error_file_id)) {
       ids.push(line.custom_id);

@@ -294,7 +294,12 @@ export class TableRun {
       input_file_id: id,
       endpoint: questions.endpoint,
       completion_window: '24h',
-      metadata: { ...metadata, ...(this.#askingAgain !== 'no' && { ask_again: 'true' }), delete_input: 'true' },
+      metadata: {
+        ...metadata,
+        run: this.batches[0]?.metadata?.['run'] ?? id,
+        ...(this.#askingAgain !== 'no' && { ask_again: 'true' }),
+        delete_input: 'true',
+      },
     };
     let tries = 0;
     return retried(this.#host, async () => {

@@ -161,7 +161,10 @@ export class ShardChecker {
     if (kind === 'connection') return scope !== 'project' && mayAnswer(subject, this.disk) ? differenceAt(kind, subject) : undefined;
     if (kind === 'unfound') return scope === 'user' ? this.#softwareAt(subject) : undefined;
     const named = PATH_KINDS.includes(kind) ? this.#locate(subject) : undefined;
-    if (named === undefined || belongsToMachine(named) || this.disk.excluded.has(named)) return undefined;
+    if (named === undefined || belongsToMachine(named)) return undefined;
+    const exclusion = this.disk.excluded.matchOf(named);
+    const isDoubtful = exclusion === 'name' && kind === 'missing' && counts(named, this.#origin, this.#home);
+    if (exclusion !== undefined) return isDoubtful && this.disk.find(named) !== undefined ? differenceAt('excluded', named) : undefined;
     return kind === 'unsent' || counts(named, this.#origin, this.#home) ? this.#compareEntry(kind, named, detail) : undefined;
   }
 

@@ -10,7 +10,16 @@ export interface Difference {
    * `beside`: it is beside the original of an input that has another path in the shard. `connection` and `variable` have an address or a
    * name as their location. `terminal`: it waited for typed input. `untouched`: no shard has used its own file.
    */
-  readonly kind: (typeof REPAIRABLE)[number] | 'secret' | 'unreadable' | 'beside' | 'connection' | 'variable' | 'terminal' | 'untouched';
+  readonly kind:
+    | (typeof REPAIRABLE)[number]
+    | 'secret'
+    | 'unreadable'
+    | 'excluded'
+    | 'beside'
+    | 'connection'
+    | 'variable'
+    | 'terminal'
+    | 'untouched';
   /** The real path, and the one that the shard has reported, which may lead through links that it lacked. */
   readonly location: string;
   readonly named: string;

@@ -13,10 +13,11 @@ import { isFolder } from '../pack/walk-files.ts';
 
 /** Links outside the project may form a cycle. */
 const MAX_CHAINED_LINKS = 4;
+const SOFTWARE_FOLDER = /(^|\/)(\.[^/]+|(ana|mini|micro)?(conda|mamba)(forge)?\d*|miniforge\d*)\/|^opt\//;
 
 /** A pattern such as `tests` or `*.json` means the user's own files. */
 function isSoftware(location: string, below: string): boolean {
-  return isSystemPath(location) || isPackageFile(location) || /^\.|^opt\/|conda|mamba|miniforge/.test(below);
+  return isSystemPath(location) || isPackageFile(location) || SOFTWARE_FOLDER.test(below);
 }
 
 /** Applies a job's `exclude` to real paths. One outside the project also has the names under which the known links lead to it. */
@@ -53,7 +54,17 @@ export class ExcludedPaths {
   }
 
   has(location: string): boolean {
-    return !this.#isEmpty && this.#hasAlias(location, isFolder(location) ? '/' : '', MAX_CHAINED_LINKS);
+    return this.matchOf(location) !== undefined;
+  }
+
+  /** `name`: only a pattern without a slash matches it, outside the project, where the user may not have meant it. */
+  matchOf(location: string): 'path' | 'name' | undefined {
+    if (this.#isEmpty) return undefined;
+    const suffix = isFolder(location) ? '/' : '';
+    if (this.#hasAlias(location, suffix, MAX_CHAINED_LINKS)) return 'path';
+    if (pathBelow(this.#workdir, location) !== null) return undefined;
+    const below = (path.relative(this.#workdir, location).replaceAll(path.sep, '/') + suffix).replace(/^(\.\.\/)+/, '');
+    return !isSoftware(location, below) && this.#matchesAnywhere(below) ? 'name' : undefined;
   }
 
   #hasAlias(location: string, suffix: string, links: number): boolean {
@@ -61,8 +72,6 @@ export class ExcludedPaths {
     if (name !== null) return name !== '' && this.#matches(name + suffix);
     const relative = path.relative(this.#workdir, location).replaceAll(path.sep, '/') + suffix;
     if (this.#matchesOutside?.(relative)) return true;
-    const below = relative.replace(/^(\.\.(\/|$))+/, '');
-    if (!isSoftware(location, below) && this.#matchesAnywhere(below)) return true;
     const ends = links === 0 ? [] : parentsOf(`${location.replaceAll(path.sep, '/')}/`).map((each) => path.normalize(each));
     return ends.some((end) =>
       [...(this.#links.get(end) ?? [])].some((link) => this.#hasAlias(link + location.slice(end.length), suffix, links - 1)),

@@ -140,7 +140,8 @@ function attributesOfSecrets({ packing, workdir }: FirstUpload, entries: StandIn
     const name = isCandidate ? pathBelow(workdir, location) : null;
     if (name === null || !(withheld.has(name) || (base.startsWith('.') && isSecretPath(base)))) return [];
     const stats = ifPossible(() => lstatSync(location));
-    return stats === undefined ? [] : [[name, stats.size, Math.floor(stats.mtimeMs)]];
+    // A stand-in would fail the test whether it can be executed.
+    return stats === undefined || stats.mode & 0o111 ? [] : [[name, stats.size, Math.floor(stats.mtimeMs), stats.mode]];
   });
   return attributes.length === 0 ? {} : { attributes: attributes.slice(0, MAX_UNLISTED_NAMES) };
 }

@@ -12,6 +12,8 @@ it.each([
   ['../**/*.json', '/usr/lib/a.json', false],
   ['*.json', '/usr/lib/a.json', false],
   ['*.db', '/home/ana/store/a.db', true],
+  ['*.db', '/home/ana/store/secondary/a.db', true],
+  ['lib', '/scratch/ana/.local/lib/a.so', false],
   ['private', '/mnt/lab/private/a', true],
   ['/private', '/home/ana/private/a', false],
   ['ana', '/home/ana/store/a.db', false],
