@@ -64,11 +64,11 @@ export function overlayOptions(lower: readonly string[], upper: string, state: s
   return `userxattr,volatile,lowerdir=${folders.join(':')},upperdir=${STAGE}/${upper},workdir=${STAGE}/${state}`;
 }
 
-/** Creates what a mount needs at `location`. A file is empty and has the default time, which tells it from one that a command wrote. */
+/** Creates what a mount needs at `location`. A file is empty. It and a link have the default time, which tells them from those that a command wrote. */
 export function createMountPoint({ option, source }: Omit<Mount, 'words'>, location: string): void {
-  if (option === '--symlink') return symlinkSync(source, location);
-  if (statSync(source).isDirectory()) return mkdirSync(location);
-  writeFileSync(location, '', { flag: 'wx' });
+  if (option === '--symlink') symlinkSync(source, location);
+  else if (statSync(source).isDirectory()) return mkdirSync(location);
+  else writeFileSync(location, '', { flag: 'wx' });
   lutimesSync(location, secondsOf(), secondsOf());
 }
 

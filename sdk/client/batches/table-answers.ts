@@ -79,7 +79,10 @@ export class TableAnswers {
       }
       const { model_weights: weights, model_server: server, answered_at: at = 0 } = (!model.weights_identified && response) || {};
       this.#add(id, answer, weights);
-      if (weights !== undefined && at >= latest) [this.weights, latest] = [weights, at];
+      if (weights !== undefined && at >= latest) {
+        this.weights = weights;
+        latest = at;
+      }
       if (age === 'this run') this.#newestAt = latest;
       if (server !== undefined)
         this.#observe(`${age === 'earlier' ? (batch.metadata?.['run'] ?? batch.id) : age} ${server.device}`, server);
