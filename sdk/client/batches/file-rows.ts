@@ -4,10 +4,11 @@ import { GridError, ifPossible } from '#runtime/errors.ts';
 import { isUtf8, path, readChunks, realpathSync, system } from '#runtime/files/file-platform.ts';
 
 import { sizeText } from '../pack/amounts.ts';
-import { findEach, placeOf } from '../pack/find-inputs.ts';
+import { placeOf } from '../pack/find-inputs.ts';
 import { type LeftOut, REASONS, TOOL_FILE, unreadableReason } from '../pack/left-out.ts';
 import { type Packing, withPath } from '../pack/packing.ts';
 import { readWhole } from '../pack/read-lines.ts';
+import { findEach } from '../pack/sources/find-matches.ts';
 import { type FoundFile, isFolder } from '../pack/walk-files.ts';
 import { withholdSecrets } from '../pack/workdir/withhold.ts';
 import type { InputRow } from './input-row.ts';

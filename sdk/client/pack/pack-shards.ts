@@ -8,12 +8,13 @@ import { path, readChunks } from '#runtime/files/file-platform.ts';
 
 import { isCapturedInAdvance } from './capture-obstacle.ts';
 import type * as FilePacks from './file-shards.ts';
-import { findEach, findFiles, withRealParent } from './find-inputs.ts';
+import { withRealParent } from './find-inputs.ts';
 import { REASONS } from './left-out.ts';
 import { OWN_STDIN, ownInput } from './pack-stdin.ts';
 import { atField, type Packing } from './packing.ts';
 import type { TextSource } from './read-lines.ts';
 import { listShardFolders } from './shard-folders.ts';
+import type * as Matches from './sources/find-matches.ts';
 import { ProductTable } from './sources/product-table.ts';
 import { packRowFile, readRows, type RowFile, rowFilesOf } from './sources/row-files.ts';
 import { type ReadRows, TableWriter } from './table-writer.ts';
@@ -21,6 +22,8 @@ import type { FoundFile } from './walk-files.ts';
 import { refuseSecrets } from './workdir/withhold.ts';
 
 // A job without input files starts faster without these.
+const findEach: typeof Matches.findEach = async (...given) => (await import('./sources/find-matches.ts')).findEach(...given);
+const findFiles: typeof Matches.findFiles = async (...given) => (await import('./sources/find-matches.ts')).findFiles(...given);
 const packFileTable: typeof FilePacks.packFileTable = async (...given) => (await import('./file-shards.ts')).packFileTable(...given);
 const packFileGroups: typeof FilePacks.packFileGroups = async (...given) => (await import('./file-shards.ts')).packFileGroups(...given);
 
