@@ -11,8 +11,6 @@ import { excludedBy, excludedOutsideBy } from '../pack/excluded.ts';
 import { pathBelow, withRealParent } from '../pack/find-inputs.ts';
 import { isFolder } from '../pack/walk-files.ts';
 
-/** Links outside the project may form a cycle. */
-const MAX_CHAINED_LINKS = 4;
 const SOFTWARE_FOLDER = /(^|\/)(\.[^/]+|(ana|mini|micro)?(conda|mamba)(forge)?\d*|miniforge\d*)\/|^opt\//;
 
 /** A pattern such as `tests` or `*.json` means the user's own files. */
@@ -61,20 +59,24 @@ export class ExcludedPaths {
   matchOf(location: string): 'path' | 'name' | undefined {
     if (this.#isEmpty) return undefined;
     const suffix = isFolder(location) ? '/' : '';
-    if (this.#hasAlias(location, suffix, MAX_CHAINED_LINKS)) return 'path';
+    if (this.#hasAlias(location, suffix, [])) return 'path';
     if (pathBelow(this.#workdir, location) !== null) return undefined;
     const below = (path.relative(this.#workdir, location).replaceAll(path.sep, '/') + suffix).replace(/^(\.\.\/)+/, '');
     return !isSoftware(location, below) && this.#matchesAnywhere(below) ? 'name' : undefined;
   }
 
-  #hasAlias(location: string, suffix: string, links: number): boolean {
+  /** @param passed the links of this alias, which may form a cycle */
+  #hasAlias(location: string, suffix: string, passed: readonly string[]): boolean {
     const name = pathBelow(this.#workdir, location);
     if (name !== null) return name !== '' && this.#matches(name + suffix);
     const relative = path.relative(this.#workdir, location).replaceAll(path.sep, '/') + suffix;
     if (this.#matchesOutside?.(relative)) return true;
-    const ends = links === 0 ? [] : parentsOf(`${location.replaceAll(path.sep, '/')}/`).map((each) => path.normalize(each));
+    const ends = parentsOf(`${location.replaceAll(path.sep, '/')}/`).map((each) => path.normalize(each));
+    // A link to a folder above itself gives no new name in the project.
+    const linksTo = (end: string): string[] =>
+      [...(this.#links.get(end) ?? [])].filter((link) => pathBelow(end, link) === null || pathBelow(this.#workdir, link) !== null);
     return ends.some((end) =>
-      [...(this.#links.get(end) ?? [])].some((link) => this.#hasAlias(link + location.slice(end.length), suffix, links - 1)),
+      linksTo(end).some((link) => !passed.includes(link) && this.#hasAlias(link + location.slice(end.length), suffix, [...passed, link])),
     );
   }
 }

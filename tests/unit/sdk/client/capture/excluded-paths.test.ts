@@ -29,3 +29,11 @@ it('applies behind a link into a system folder, but an excluded link does not hi
   const has = (pattern: string) => new ExcludedPaths(folder, [pattern]).has('/usr/share/private');
   expect([has('data/private'), has('data')]).toEqual([true, false]);
 });
+
+it('applies behind any number of links, also if they form a cycle', async () => {
+  const folders = await Promise.all(Array.from({ length: 8 }, () => folderWith({ private: '', open: '' })));
+  for (const [n, folder] of folders.entries()) symlinkSync(folders[n + 1] ?? folders[1] ?? '', path.join(folder, 'next'));
+  const excluded = new ExcludedPaths(folders[0] ?? '', [`${'next/'.repeat(7)}private`]);
+  excluded.addLinksTo(path.join(folders[7] ?? '', 'next'));
+  expect(['private', 'open'].map((name) => excluded.has(path.join(folders[7] ?? '', name)))).toEqual([true, false]);
+});
