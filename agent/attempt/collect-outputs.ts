@@ -158,14 +158,14 @@ function tooLarge(entries: readonly OutputEntry[], collection: Collection): BadO
 async function describe(found: readonly Found[], { workdir, movable }: Collection, refuse: Refuse): Promise<OutputEntry[]> {
   const files = found.filter((entry) => entry.type === 'file');
   const byLocation = Map.groupBy(files, ({ location }) => location);
-  async function describeOne({ path: name, location, stats, input }: FoundFile): Promise<OutputEntry> {
+  async function describeOne({ path: name, location, stats, input, isLink }: FoundFile): Promise<OutputEntry> {
     const entry = await describeFile(location, name, { hashes: false });
     // Through a hard link, a later command could change the file after it is hashed.
     const isSingle = stats.nlink === 1 && byLocation.get(location)?.length === 1 && location === path.join(workdir, name);
     const moveFrom = movable !== undefined && isSingle && stats.size >= MIN_PART_BYTES ? path.join(movable, name) : undefined;
     // Windows has no modes.
     const described = withMode(entry, process.platform === 'win32' ? modeOf(input ?? entry) : stats.mode);
-    return { ...described, location, moveFrom };
+    return { ...described, isLink, location, moveFrom };
   }
   const entries: OutputEntry[] = found.filter((entry) => entry.type !== 'file');
   for (const file of files) {

@@ -43,7 +43,7 @@ export interface Search extends Pick<TreeFiles, 'workdir' | 'seenAs' | 'changes'
   };
 }
 
-export interface FoundFile {
+export interface FoundFile extends Pick<FileEntry, 'isLink'> {
   readonly type: 'file';
   readonly path: string;
   readonly location: string;
@@ -249,13 +249,13 @@ class OutputFinder {
     else if (input !== undefined) this.#found.set(name, { type: 'deleted', path: name });
   }
 
-  async #addFile(name: string, location: string, replaced: Input): Promise<void> {
+  async #addFile(name: string, location: string, replaced: Input, isLink?: true): Promise<void> {
     const stats = lstatSync(location);
     if (this.#search.captured !== undefined && isStandIn(stats)) return;
     const input = replaced?.type === 'file' ? replaced : undefined;
     if (input !== undefined && !this.#literals.has(name) && (await this.#isUntouched(input, location, stats))) return;
     this.#missing.delete(name);
-    this.#found.set(name, { type: 'file', path: name, location, stats, input });
+    this.#found.set(name, { type: 'file', path: name, location, stats, input, isLink });
   }
 
   #addDeletedIn(folder: Place, inputs: InputFolder, present: ReadonlySet<string>): void {
@@ -311,7 +311,7 @@ class OutputFinder {
       if (!isWanted(place)) return;
       // The command has moved or staged one of the files behind its own links.
       const end = captured?.ends?.endOf(real, written);
-      if (end?.stats.isFile() && end.real.startsWith('../')) return this.#visitEntry({ ...place, real: end.real }, end.stats, undefined);
+      if (end?.stats.isFile() && end.real.startsWith('../')) return this.#addFile(name, path.join(workdir, end.real), undefined, true);
       this.#refuse(name, `is a symbolic link that ${resolved.problem}`, 'remove it, or copy the contents instead');
     } else if (patterns === undefined || (isAbove && !this.#named.has(name))) this.#keepLink(place, target);
     else if (isWanted(place) && !isOnWay && returned.has(resolved.name) && this.#isTakenWhole(resolved.name)) {

@@ -1,36 +1,29 @@
 import { lstatSync, readdirSync } from 'node:fs';
 import path from 'node:path';
 
-import type { Layer, LeftFiles } from '#agent/drivers/driver.ts';
+import type { LeftFiles } from '#agent/drivers/driver.ts';
 import type { TreeFiles } from '#agent/sandbox/process-tree.ts';
 import { ifPossible } from '#runtime/errors.ts';
 import { shareEventLoop } from '#runtime/files/small-files.ts';
 
 import type { Found } from './find-outputs.ts';
 
-/** Where programs leave files of their own. */
-const OF_TOOLS = /(^|\/)(\.|hsperfdata_|pytest-of-)|cache|^\/?etc\//i;
-const ARCHIVE = /\.(t?gz|t?bz2?|t?xz|zst|zip|tar|7z|gpg)$/i;
+/** Files that runtimes and libraries write by themselves, in formats that hold only compiled code, fonts and counters. */
+const WITHOUT_DATA = [
+  /\/__pycache__\/[^/]+\.(pyc|nb[ci])$/,
+  /\/(hsperfdata_[^/]+|node-compile-cache\/v[^/]+)\/[\da-f]+$/,
+  /\/fontconfig\/(CACHEDIR\.TAG|[\da-f-]+-le64\.cache-\d+)$/,
+  /\/matplotlib[^/]*\/fontlist-v[\d.]+\.json$/,
+];
 
-export interface Leftovers extends Partial<Pick<TreeFiles, 'workdir' | 'tmp' | 'outside' | 'readyMs'>>, Pick<LeftFiles, 'linked'> {
-  readonly layers: readonly Layer[];
-}
+export interface Leftovers extends Partial<Pick<TreeFiles, 'workdir' | 'tmp' | 'outside' | 'readyMs'>>, Pick<LeftFiles, 'linked'> {}
 
-/**
- * Whether a command may have moved or packed a deleted input into a file outside its working directory, which is discarded. Among the files
- * of tools, only archives count, and files with the size or the stem of such an input.
- */
+/** Whether a command may have moved, packed or converted a deleted input into a file outside its working directory, which is discarded. */
 export async function hasOuterLeftovers(
-  { workdir, tmp, outside, readyMs = 0, layers, linked }: Leftovers,
+  { workdir, tmp, outside, readyMs = 0, linked }: Leftovers,
   found: readonly Found[],
 ): Promise<boolean> {
-  const deleted = new Set(found.flatMap((entry) => (entry.type === 'deleted' ? entry.path : [])));
-  if (deleted.size === 0) return false;
-  const inputs = layers.flatMap(({ entries }) =>
-    entries.flatMap((entry) => (entry.type === 'file' && deleted.has(entry.path) ? entry : [])),
-  );
-  const stemOf = (name: string): string | undefined => /[^.]+/.exec(path.basename(name))?.[0];
-  const marks = new Set(inputs.flatMap((entry) => [entry.size, stemOf(entry.path)]));
+  if (!found.some(({ type }) => type === 'deleted')) return false;
   const returned = new Set(found.flatMap((entry) => (entry.type === 'file' ? entry.location : [])));
   const given = new Set(linked?.layer.entries.map((entry) => `/${entry.path}`));
   const folders = [tmp, outside].flatMap((top) => (top === undefined ? [] : { top, name: '' }));
@@ -44,7 +37,7 @@ export async function hasOuterLeftovers(
           ? ifPossible(() => lstatSync(location))
           : undefined;
       const isWritten = stats !== undefined && stats.size > 0 && stats.ctimeMs >= readyMs;
-      if (isWritten && (!OF_TOOLS.test(name) || ARCHIVE.test(name) || marks.has(stats.size) || marks.has(stemOf(name)))) return true;
+      if (isWritten && !WITHOUT_DATA.some((pattern) => pattern.test(name))) return true;
       await shareEventLoop();
     }
   return false;

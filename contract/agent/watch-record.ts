@@ -156,7 +156,7 @@ export function recordNotes({ observations, watchSeconds, seconds }: JobWatchRec
     denied[0] &&
       `shard ${denied[0].shard} failed after the sandbox grade "own" refused to write ${subjects(denied, 3)}. \`corpgrid doctor\` on its machine says how to get the full sandbox`,
     isSlowed &&
-      `watching for missing files took ${watchSeconds.toFixed(1)} s of the shards' ${seconds.toFixed(1)} s; ${off} saves that time if the command needs no repair and no piped input`,
+      `watching for missing files took ${watchSeconds.toFixed(1)} s of the shards' ${seconds.toFixed(1)} s; ${off} saves that time if the command needs no repair`,
   ].filter((note) => typeof note === 'string');
 }
 

@@ -104,7 +104,16 @@ export function shardElement(
     const { path, savedAs } = each;
     if (each.type === 'link') links.push({ path, savedAs, target: each.target });
     else if (each.type === 'folder') folders.push({ path, savedAs, mode: each.mode });
-    else files.push({ path, savedAs, size: each.size, sha256: each.sha256, executable: each.executable, mode: each.mode });
+    else
+      files.push({
+        path,
+        savedAs,
+        size: each.size,
+        sha256: each.sha256,
+        executable: each.executable,
+        mode: each.mode,
+        isLink: each.isLink,
+      });
   }
   const others = Object.entries({ links, folders, deleted }).filter(([, list]) => list.length > 0);
   return {

@@ -16,6 +16,8 @@ const FileEntry = z.strictObject({
   sha256: z.string().regex(/^[0-9a-f]{64}$/),
   executable: z.boolean(),
   mode: Mode,
+  /** In a result: the shard has left a link here that leads out of its working directory, to a file with these contents. */
+  isLink: z.literal(true).optional(),
 });
 export type FileEntry = z.infer<typeof FileEntry>;
 

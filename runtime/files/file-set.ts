@@ -81,7 +81,7 @@ export function encodeListing(entries: readonly ResultEntry[]): Buffer {
   const inFieldOrder = entries.map((entry) => {
     const { type, path } = entry;
     if (entry.type === 'file')
-      return { type, path, size: entry.size, sha256: entry.sha256, executable: entry.executable, mode: entry.mode };
+      return { type, path, size: entry.size, sha256: entry.sha256, executable: entry.executable, mode: entry.mode, isLink: entry.isLink };
     if (entry.type === 'folder') return { type, path, mode: entry.mode };
     return entry.type === 'link' ? { type, path, target: entry.target } : { type, path, omitsWrites: entry.omitsWrites };
   });

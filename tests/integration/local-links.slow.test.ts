@@ -125,6 +125,29 @@ it('a link that the command has moved returns as a copy of its file', async () =
   expect(run, run.stderr).toMatchObject({ code: 0, stdout: '1\n2\n', warnings: [] });
 });
 
+it.for(['mv {file} done/', 'ln -s $(realpath {file}) done/'])('--apply puts no copy in the place of a link after `%s`', async (script) => {
+  const { shell } = await project(`${LAYOUTS['links to files elsewhere']}; mkdir done`);
+  const run = await shell(`corpgrid run --apply --each 'data/*.csv' -- sh -c '${script}'`);
+  expect([run.code, run.stderr]).toEqual([1, expect.stringContaining('done/a.csv was not applied: it is a symbolic link')]);
+  expect(await shell('find data done -type f; cat data/*; corpgrid verify results > /dev/null')).toMatchObject({
+    code: 0,
+    stdout: '1\n2\n',
+  });
+});
+
+it('says that a link of --input was a copy', async () => {
+  const { shell } = await project(LAYOUTS['a link to a folder elsewhere']);
+  for (const input of ['data', 'data/a.csv']) {
+    const run = await shell(`corpgrid run --input ${input} -- cat data/a.csv`);
+    expect(run).toMatchObject({
+      code: 0,
+      stdout: '1\n',
+      stderr: expect.stringContaining(`not checked: --input has sent ${input} as a copy`),
+    });
+  }
+  expect((await shell('corpgrid run -- cat data/a.csv')).stderr).not.toContain('not checked');
+});
+
 it('a link that matches outside the project leads to its file', async () => {
   const { compared } = await project('mkdir ../in; ln -s $FAR/raw/a.csv ../in/first; ln -s ../../$(basename ~)/in/first ../in/second');
   await compared('realpath $0; cat $0', '', '../in/*');

@@ -83,11 +83,21 @@ it('an empty folder beside the project counts', async () => {
 it.for([
   ['mv {file} /tmp/', 1],
   ['mkdir -p ~/.archive; gzip -c {file} > ~/.archive/old.gz; rm {file}', 1],
-  ['mkdir -p ~/.cache/tool; echo state > ~/.cache/tool/x; gzip {file}', 0],
+  ['mkdir -p ~/.cache/tool; base64 {file} > ~/.cache/tool/x; rm {file}', 1],
+  ['mkdir -p ~/.cache/matplotlib; echo fonts > ~/.cache/matplotlib/fontlist-v390.json; gzip {file}', 0],
+  ['python3 -m json.tool --help > /dev/null; gzip {file}', 0],
 ] as const)('--apply after `%s` loses no input', async ([script, code]) => {
   const { shell } = await home({ 'project/a.txt': 'precious' });
   const run = await shell(`corpgrid run --apply --each a.txt -- sh -c '${script}'`);
   expect([run.code, (await shell('zcat -f a.txt*')).stdout], run.stderr).toEqual([code, 'precious']);
+});
+
+it('--watch off does not drop piped input', async () => {
+  const { shell } = await home({});
+  const run = (more: string) => shell(`seq 3 | corpgrid run --watch off ${more} -- wc -l`);
+  expect(await run('')).toMatchObject({ code: 2, stdout: '', stderr: expect.stringContaining('add --stdin') });
+  expect(await run('--stdin')).toMatchObject({ code: 0, stdout: '3\n' });
+  expect(await run('< /dev/null')).toMatchObject({ code: 0, stdout: '0\n' });
 });
 
 it('an edit outside the project counts although it keeps the time', async () => {

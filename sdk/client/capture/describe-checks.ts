@@ -79,6 +79,11 @@ export function describeChecks(shards: readonly CheckedShard[], origin: JobOrigi
     ([gap, own]) => (gap === undefined ? [] : `not checked: ${who(own)} ${GAPS[gap] ?? 'has an incomplete record'}`),
   ).flat();
   if (notes.length > 0 && origin.scope !== undefined) notes.push(...(origin.leftOut ?? []));
+  const input = origin.recipe?.options.inputView;
+  if (input?.hasUnsentInput && input.inputType !== undefined && shards.some(({ gap }) => gap === 'unrecorded'))
+    notes.push('the standard input was not sent; if the command reads it, add --stdin');
+  if (origin.scope === 'user' && origin.copies?.length)
+    notes.push(`not checked: --input has sent ${listed(origin.copies)} as a copy, in place of a link`);
   const differences = [...new Set(shards.flatMap(differencesOf))];
   if (differences.length === 0) return { warnings: [], notes };
   const next = shards.find(isMarked)?.shard;

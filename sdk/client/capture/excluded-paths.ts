@@ -1,21 +1,25 @@
 import { lstatSync, realpathSync } from 'node:fs';
 import path from 'node:path';
 
-import { isSystemPath } from '#contract/environments/machine-paths.ts';
+import { isSystemPath, surroundingsOf } from '#contract/environments/machine-paths.ts';
 import { ifPossible } from '#runtime/errors.ts';
 import { literalStartOf } from '#runtime/files/glob.ts';
 import { parentsOf } from '#runtime/files/relative-path.ts';
 
 import { isPackageFile } from '../file-rules/secrets.ts';
+import { INSTALLED } from '../missed/counted-paths.ts';
 import { excludedBy, excludedOutsideBy } from '../pack/excluded.ts';
 import { pathBelow, withRealParent } from '../pack/find-inputs.ts';
 import { isFolder } from '../pack/walk-files.ts';
 
-const SOFTWARE_FOLDER = /(^|\/)(\.[^/]+|(ana|mini|micro)?(conda|mamba)(forge)?\d*|miniforge\d*)\/|^opt\//;
+const SYSTEM_SOFTWARE = /^\/(usr|s?bin|lib\w*|etc|var\/(lib|cache)|opt(\/[^/]+)+\/(s?bin|lib\w*|include|share))(\/|$)/;
+const CONDA = /\/((ana|mini|micro)?(conda|mamba)(forge)?\d*|miniforge\d*)\/(bin|lib|include|share|etc|envs|pkgs)(\/|$)/;
 
 /** A pattern such as `tests` or `*.json` means the user's own files. */
-function isSoftware(location: string, below: string): boolean {
-  return isSystemPath(location) || isPackageFile(location) || SOFTWARE_FOLDER.test(below);
+function isSoftware(location: string, workdir: string): boolean {
+  const isOfSystem = SYSTEM_SOFTWARE.test(location) && pathBelow(surroundingsOf(workdir), location) === null;
+  const isInstalled = location.split(/\/(?=\.)/).some((rest) => INSTALLED.test(rest));
+  return isOfSystem || isInstalled || isPackageFile(location) || CONDA.test(location);
 }
 
 /** Applies a job's `exclude` to real paths. One outside the project also has the names under which the known links lead to it. */
@@ -62,7 +66,7 @@ export class ExcludedPaths {
     if (this.#hasAlias(location, suffix, [])) return 'path';
     if (pathBelow(this.#workdir, location) !== null) return undefined;
     const below = (path.relative(this.#workdir, location).replaceAll(path.sep, '/') + suffix).replace(/^(\.\.\/)+/, '');
-    return !isSoftware(location, below) && this.#matchesAnywhere(below) ? 'name' : undefined;
+    return !isSoftware(location, this.#workdir) && this.#matchesAnywhere(below) ? 'name' : undefined;
   }
 
   /** @param passed the links of this alias, which may form a cycle */

@@ -3,10 +3,11 @@ import { z } from 'zod';
 import { Capture, InputView, localViewIn } from '#contract/environments/capture.ts';
 import type { FileWork } from '#contract/jobs/job-file.ts';
 import type { JobSpec } from '#contract/jobs/job-spec.ts';
-import { path } from '#runtime/files/file-platform.ts';
+import { ifPossible } from '#runtime/errors.ts';
+import { path, realpathSync } from '#runtime/files/file-platform.ts';
 
 import { captureObstacle } from './capture-obstacle.ts';
-import { placeOf } from './find-inputs.ts';
+import { pathBelow, placeOf } from './find-inputs.ts';
 import { isLeftToCheck, leftOutLines, TOOL_FILE } from './left-out.ts';
 import type { Packing } from './packing.ts';
 import { type FoundFile, isFolder } from './walk-files.ts';
@@ -27,6 +28,8 @@ export const JobOrigin = z.object({
   /** For each input that is not at the same path below `root`: its path in a shard, and its local path. */
   moved: z.array(z.tuple([z.string(), z.string()])),
   outFolders: z.array(z.string()),
+  /** The shared inputs of the project that are links or behind one, and of which a shard has copies. */
+  copies: z.array(z.string()).optional(),
   /** The shards lack the names of the earlier downloads, although they take the project's listing for complete. */
   hidesDownloads: z.literal(true).optional(),
   /** The lines about what was not sent, for shards that could not be checked. */
@@ -103,6 +106,10 @@ export function originOf(packing: Packing, job: FileWork, shardFiles: readonly F
   const command = [job.run].flat().join(' ');
   const own = shardFiles.slice(0, MAX_FILES);
   const shared = inputs.map((name) => path.resolve(folder, name)).map((location) => ({ path: placeOf(packing, location), location }));
+  const isLinked = (name: string, location: string): boolean =>
+    packing.options.startsLikeUser === true &&
+    pathBelow(folder, location) === name &&
+    (ifPossible(() => realpathSync(location)) ?? location) !== location;
   return {
     root,
     folder,
@@ -111,6 +118,7 @@ export function originOf(packing: Packing, job: FileWork, shardFiles: readonly F
     moved: [...shared, ...new Set(own)]
       .filter((file) => file.location !== path.join(root, file.path))
       .map((file) => [file.path, file.location]),
+    copies: shared.flatMap(({ path: name, location }) => (isLinked(name, location) ? name : [])),
     outFolders: [...written.keys()],
     leftOut: leftOutLines(packing.leftOut.filter((each) => isLeftToCheck(each) && !TOOL_FILE.test(each.path))),
     isBare: workdir === false || root !== given,

@@ -37,6 +37,7 @@ interface ShardChange extends Change {
 type Refusal = AppliedChanges['refused'][number];
 
 const BEHIND_LINK = 'it is behind a symbolic link, which --apply does not follow. Download it without --apply';
+const OUTER_LINK = 'it is a symbolic link that leads out of the project, which --apply does not create. A download has a copy of its file';
 const MADE_ALREADY =
   'it has the job’s contents already, and this machine has no record that the job wrote them. If another run did, and both must count, run the command again';
 
@@ -112,6 +113,7 @@ export async function applyJob(client: GridClient, job: JobSummary, folder: stri
         for (const entry of entries) {
           const after = entry.type === 'file' ? { ...entry, part: stagedFiles.push(entry.staged) - 1, offset: 0 } : entry;
           add(entry.path, after);
+          if (entry.type === 'file' && entry.isLink) refused.push({ path: entry.path, reason: OUTER_LINK });
           const movedFrom = entry.type === 'file' ? deletedByHash.get(entry.sha256) : undefined;
           const mode = appliedMode(entry, inputAt(movedFrom ?? entry.path), join(folder, movedFrom ?? entry.path));
           if (mode !== undefined) modes.set(after, mode);
@@ -236,7 +238,7 @@ function unsafeChanges(all: readonly ShardChange[], applied: ReadonlySet<string>
     if (omitsWrites)
       return {
         path,
-        reason: `${deleted} wrote files in a cache, outside the project or outside --output. Name those with --output too, or remove them in the command`,
+        reason: `${deleted} wrote files in a cache, outside the project or outside --output. If those do not hold its contents, delete it yourself. Otherwise write them to the project, and name them if you use --output`,
       };
     return incomplete.has(report.shard) ? { path, reason: `${deleted} some of its other changes were not applied` } : [];
   });

@@ -26,7 +26,13 @@ export const SavedPath = z.string().refine((name) => name.split('/').every((part
 
 const Place = z.object({ path: SafePath, savedAs: SavedPath });
 const Mode = z.int().optional();
-const SavedFile = Place.extend({ size: z.int().nonnegative(), sha256: Sha256, executable: z.boolean(), mode: Mode });
+const SavedFile = Place.extend({
+  size: z.int().nonnegative(),
+  sha256: Sha256,
+  executable: z.boolean(),
+  mode: Mode,
+  isLink: z.literal(true).optional(),
+});
 
 /** The fields of an element of shards.json that say what was written. */
 export const SavedShard = z.object({

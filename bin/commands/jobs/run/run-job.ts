@@ -133,7 +133,7 @@ export function packCommand(
             onlyShard: options.local === true && /^\d+$/.test(options.shard ?? '') ? Number(options.shard) : undefined,
           },
           standardInput,
-          inputView: job.publish === undefined ? inputViewOf(options, kind.startsLikeUser === true) : undefined,
+          inputView: job.publish === undefined ? inputViewOf(options, kind.startsLikeUser === true, job.watch !== false) : undefined,
           onProgress,
         }),
       ] as const,

@@ -35,11 +35,20 @@ export function standardInput(): AsyncIterable<Uint8Array> {
   return process.stdin;
 }
 
-/** Describes the standard input and the terminal to the job's shards. */
-export function inputViewOf(flags: JobFlags, startsLikeUser: boolean): InputView {
+/** Describes the standard input and the terminal to the job's shards. @throws GridError BAD_REQUEST if they could lose the input unnoticed */
+export function inputViewOf(flags: JobFlags, startsLikeUser: boolean, isWatched: boolean): InputView {
+  const input = standardInputView(flags, startsLikeUser);
+  if (!isWatched && input.hasUnsentInput && input.inputType !== undefined)
+    throw new GridError(
+      'BAD_REQUEST',
+      'with --watch off, nothing shows whether the command reads the standard input that you have given it',
+      {
+        fix: 'add --stdin to send that input, or < /dev/null if the command needs none',
+      },
+    );
   const terminal = startsLikeUser ? ifPossible(() => openSync('/dev/tty', 'r')) : undefined;
   if (terminal !== undefined) closeSync(terminal);
-  return { ...standardInputView(flags, startsLikeUser), ...(terminal !== undefined && { hasTerminal: true }) };
+  return { ...input, ...(terminal !== undefined && { hasTerminal: true }) };
 }
 
 /** It reads nothing: the data may belong to a `while read` loop. */

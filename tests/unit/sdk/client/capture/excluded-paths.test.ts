@@ -19,6 +19,13 @@ it.each([
   ['ana', '/home/ana/store/a.db', false],
   ['tests', '/home/ana/env/lib/python3.15/site-packages/numpy/tests/a.py', false],
   ['lib', '/home/ana/.local/lib/a.so', false],
+  ['bin', '/opt/tool/1.2/bin/tool', false],
+  ['*.json', '/home/ana/miniforge3/share/a.json', false],
+  ['*.db', '/mnt/lab/.store/a.db', true],
+  ['*.db', '/home/ana/.local/share/app/a.db', true],
+  ['*.db', '/opt/data/a.db', true],
+  ['*.db', '/var/www/a.db', true],
+  ['*.db', '/home/ana/mamba/a.db', true],
 ])('the pattern %s and the path %s', (pattern, location, expected) => {
   expect(new ExcludedPaths('/home/ana/project', [pattern]).has(location)).toBe(expected);
 });
