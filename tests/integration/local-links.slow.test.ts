@@ -129,10 +129,10 @@ it.for(['mv {file} done/', 'ln -s $(realpath {file}) done/'])('--apply puts no c
   const { shell } = await project(`${LAYOUTS['links to files elsewhere']}; mkdir done`);
   const run = await shell(`corpgrid run --apply --each 'data/*.csv' -- sh -c '${script}'`);
   expect([run.code, run.stderr]).toEqual([1, expect.stringContaining('done/a.csv was not applied: it is a symbolic link')]);
-  expect(await shell('find data done -type f; cat data/*; corpgrid verify results > /dev/null')).toMatchObject({
-    code: 0,
-    stdout: '1\n2\n',
-  });
+  expect(await shell('find data done -type f; cat data/*')).toMatchObject({ stdout: '1\n2\n' });
+  const [key] = /[\da-f]{64}/.exec((await shell('corpgrid verify results')).stdout) ?? [];
+  const verified = await shell(`corpgrid verify --grid-key ${key} results`);
+  expect(verified.stdout, verified.stderr).toContain('each proves its output');
 });
 
 it('says that a link of --input was a copy', async () => {
