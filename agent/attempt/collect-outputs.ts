@@ -33,6 +33,7 @@ export interface Collection extends Search, Partial<Collecting>, Pick<LeftFiles,
   readonly outgoing?: Paced | undefined;
   /** As in `TreeFiles`. */
   readonly tmp?: string;
+  readonly others?: readonly string[];
   /** The file to write the file set to. */
   readonly outputPath: string;
   /** The folder from which large files may be moved into the output instead of being copied. */

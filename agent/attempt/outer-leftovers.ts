@@ -8,25 +8,29 @@ import { shareEventLoop } from '#runtime/files/small-files.ts';
 
 import type { Found } from './find-outputs.ts';
 
-/** Files that runtimes and libraries write by themselves, in formats that hold only compiled code, fonts and counters. */
+/** What compilers, package managers and libraries write by themselves. It holds only compiled code, downloads, fonts and counters. */
 const WITHOUT_DATA = [
   /\/__pycache__\/[^/]+\.(pyc|nb[ci])$/,
   /\/(hsperfdata_[^/]+|node-compile-cache\/v[^/]+)\/[\da-f]+$/,
   /\/fontconfig\/(CACHEDIR\.TAG|[\da-f-]+-le64\.cache-\d+)$/,
   /\/matplotlib[^/]*\/fontlist-v[\d.]+\.json$/,
+  /\/\.cache\/(go-build|ccache|pip|uv|node-gyp|mesa_shader_cache\w*)\//,
+  /\/\.npm\/(_logs\/|_cacache\/|_update-notifier)|\/\.cargo\/(registry\/|\.global-cache$)/,
+  /\/(go\/(telemetry|pkg\/mod)|\.nv\/ComputeCache)\/|\/\.wget-hsts$/,
 ];
 
-export interface Leftovers extends Partial<Pick<TreeFiles, 'workdir' | 'tmp' | 'outside' | 'readyMs'>>, Pick<LeftFiles, 'linked'> {}
+export interface Leftovers
+  extends Partial<Pick<TreeFiles, 'workdir' | 'tmp' | 'outside' | 'others' | 'readyMs'>>, Pick<LeftFiles, 'linked'> {}
 
 /** Whether a command may have moved, packed or converted a deleted input into a file outside its working directory, which is discarded. */
 export async function hasOuterLeftovers(
-  { workdir, tmp, outside, readyMs = 0, linked }: Leftovers,
+  { workdir, tmp, outside, others = [], readyMs = 0, linked }: Leftovers,
   found: readonly Found[],
 ): Promise<boolean> {
   if (!found.some(({ type }) => type === 'deleted')) return false;
   const returned = new Set(found.flatMap((entry) => (entry.type === 'file' ? entry.location : [])));
   const given = new Set(linked?.layer.entries.map((entry) => `/${entry.path}`));
-  const folders = [tmp, outside].flatMap((top) => (top === undefined ? [] : { top, name: '' }));
+  const folders = [tmp, outside, ...others].flatMap((top) => (top === undefined ? [] : { top, name: '' }));
   for (const { top, name: folder } of folders)
     for (const entry of ifPossible(() => readdirSync(path.join(top, folder), { withFileTypes: true })) ?? []) {
       const name = `${folder}/${entry.name}`;
@@ -36,7 +40,8 @@ export async function hasOuterLeftovers(
         entry.isFile() && !returned.has(location) && !given.has(top === tmp ? `/tmp${name}` : name)
           ? ifPossible(() => lstatSync(location))
           : undefined;
-      const isWritten = stats !== undefined && stats.size > 0 && stats.ctimeMs >= readyMs;
+      // Without `outside` the folders start empty. The files in a renamed folder keep their change times.
+      const isWritten = stats !== undefined && stats.size > 0 && (outside === undefined || stats.ctimeMs >= readyMs);
       if (isWritten && !WITHOUT_DATA.some((pattern) => pattern.test(name))) return true;
       await shareEventLoop();
     }

@@ -367,6 +367,8 @@ export interface WorkerChannel {
 export interface TreeFiles {
   readonly workdir: string;
   readonly tmp: string;
+  /** The further folders that the command may write to, and that are discarded after its success. */
+  readonly others?: readonly string[];
   /** The paths at which the command sees `workdir`. Default: /work and `workdir` itself. */
   readonly seenAs?: readonly string[] | undefined;
   /** With `TreeOptions.root` or `user`: the folder that has what the command wrote outside `workdir`, at its absolute path. */

@@ -170,7 +170,7 @@ export async function openSingleUseTree(system: TreeSystem, options: TreeOptions
       finished = end.catch(() => undefined);
       return end;
     },
-    files: () => ({ workdir: folders.work, tmp: folders.tmp, readyMs }),
+    files: () => ({ workdir: folders.work, tmp: folders.tmp, others: checkpoint === undefined ? [] : [checkpoint], readyMs }),
     sample: async (withCpu) => running?.sample(withCpu) ?? { memoryBytes: 0, exceeded: null },
     activity: async () => running?.activity() ?? { isRunning: false },
     openFiles: async () => running?.openFiles() ?? [],

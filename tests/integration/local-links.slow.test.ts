@@ -142,7 +142,7 @@ it('says that a link of --input was a copy', async () => {
     expect(run).toMatchObject({
       code: 0,
       stdout: '1\n',
-      stderr: expect.stringContaining(`not checked: --input has sent ${input} as a copy`),
+      stderr: expect.stringContaining(`not checked: --input has followed a link, so the shards had a copy of ${input}`),
     });
   }
   expect((await shell('corpgrid run -- cat data/a.csv')).stderr).not.toContain('not checked');

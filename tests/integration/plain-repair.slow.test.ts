@@ -84,6 +84,7 @@ it.for([
   ['mv {file} /tmp/', 1],
   ['mkdir -p ~/.archive; gzip -c {file} > ~/.archive/old.gz; rm {file}', 1],
   ['mkdir -p ~/.cache/tool; base64 {file} > ~/.cache/tool/x; rm {file}', 1],
+  ['mv {file} /dev/shm/', 1],
   ['mkdir -p ~/.cache/matplotlib; echo fonts > ~/.cache/matplotlib/fontlist-v390.json; gzip {file}', 0],
   ['python3 -m json.tool --help > /dev/null; gzip {file}', 0],
 ] as const)('--apply after `%s` loses no input', async ([script, code]) => {
@@ -95,7 +96,9 @@ it.for([
 it('--watch off does not drop piped input', async () => {
   const { shell } = await home({});
   const run = (more: string) => shell(`seq 3 | corpgrid run --watch off ${more} -- wc -l`);
-  expect(await run('')).toMatchObject({ code: 2, stdout: '', stderr: expect.stringContaining('add --stdin') });
+  expect(await run('')).toMatchObject({ code: 2, stdout: '', stderr: expect.stringContaining('or else --stdin') });
+  const fromNode = `node -p "child_process.spawnSync('corpgrid', 'run --watch off -- wc -l'.split(' '), { input: 'a' }).status"`;
+  expect(await shell(fromNode)).toMatchObject({ stdout: '1\n' });
   expect(await run('--stdin')).toMatchObject({ code: 0, stdout: '3\n' });
   expect(await run('< /dev/null')).toMatchObject({ code: 0, stdout: '0\n' });
 });

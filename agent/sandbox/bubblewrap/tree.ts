@@ -293,6 +293,7 @@ function createProcessTree(
   const { scheduler, memoryBytes, reservedBytes, tasks, hasChannel = false } = options;
   const root = `/proc/${started.pid}/root`;
   const scratch = folder.emptied.filter((each) => each !== '/dev/shm');
+  const others = [`${root}/dev/shm`].concat(options.checkpointFolder ?? []);
   let hasLowestPriority = false;
   let isClean = !hasChannel && options.root === undefined;
   let connector: LoopbackConnector | undefined;
@@ -361,7 +362,7 @@ function createProcessTree(
       await files.release().catch(() => (isClean = false));
       return end;
     },
-    files: () => ({ ...folder.files, readyMs: supervisor.readyMs, ...(overlay && { workdir: overlay.folder }) }),
+    files: () => ({ ...folder.files, others, readyMs: supervisor.readyMs, ...(overlay && { workdir: overlay.folder }) }),
     async sample(withCpu = false, exactAbove) {
       const processes = isRunning() ? await listProcesses(root) : [];
       for (const session of sessionFolders(processes)) lowerSession(session, hasLowestPriority);

@@ -83,7 +83,7 @@ export function describeChecks(shards: readonly CheckedShard[], origin: JobOrigi
   if (input?.hasUnsentInput && input.inputType !== undefined && shards.some(({ gap }) => gap === 'unrecorded'))
     notes.push('the standard input was not sent; if the command reads it, add --stdin');
   if (origin.scope === 'user' && origin.copies?.length)
-    notes.push(`not checked: --input has sent ${listed(origin.copies)} as a copy, in place of a link`);
+    notes.push(`not checked: --input has followed a link, so the shards had a copy of ${listed(origin.copies)}`);
   const differences = [...new Set(shards.flatMap(differencesOf))];
   if (differences.length === 0) return { warnings: [], notes };
   const next = shards.find(isMarked)?.shard;

@@ -12,14 +12,14 @@ import { excludedBy, excludedOutsideBy } from '../pack/excluded.ts';
 import { pathBelow, withRealParent } from '../pack/find-inputs.ts';
 import { isFolder } from '../pack/walk-files.ts';
 
-const SYSTEM_SOFTWARE = /^\/(usr|s?bin|lib\w*|etc|var\/(lib|cache)|opt(\/[^/]+)+\/(s?bin|lib\w*|include|share))(\/|$)/;
-const CONDA = /\/((ana|mini|micro)?(conda|mamba)(forge)?\d*|miniforge\d*)\/(bin|lib|include|share|etc|envs|pkgs)(\/|$)/;
+const SYSTEM_SOFTWARE = /^(\/usr(\/local)?|\/opt(\/[^/]+)*)?\/(s?bin|lib(x?32|64|exec)?|include|jars)(\/|$)|^\/usr(\/local)?\/share(\/|$)/;
 
 /** A pattern such as `tests` or `*.json` means the user's own files. */
 function isSoftware(location: string, workdir: string): boolean {
   const isOfSystem = SYSTEM_SOFTWARE.test(location) && pathBelow(surroundingsOf(workdir), location) === null;
   const isInstalled = location.split(/\/(?=\.)/).some((rest) => INSTALLED.test(rest));
-  return isOfSystem || isInstalled || isPackageFile(location) || CONDA.test(location);
+  const isConda = (folder: string): boolean => pathBelow(folder, workdir) === null && isFolder(`${folder}/conda-meta`);
+  return isOfSystem || isInstalled || isPackageFile(location) || parentsOf(location).some(isConda);
 }
 
 /** Applies a job's `exclude` to real paths. One outside the project also has the names under which the known links lead to it. */
@@ -66,7 +66,7 @@ export class ExcludedPaths {
     if (this.#hasAlias(location, suffix, [])) return 'path';
     if (pathBelow(this.#workdir, location) !== null) return undefined;
     const below = (path.relative(this.#workdir, location).replaceAll(path.sep, '/') + suffix).replace(/^(\.\.\/)+/, '');
-    return !isSoftware(location, this.#workdir) && this.#matchesAnywhere(below) ? 'name' : undefined;
+    return this.#matchesAnywhere(below) && !isSoftware(location, this.#workdir) ? 'name' : undefined;
   }
 
   /** @param passed the links of this alias, which may form a cycle */

@@ -16,7 +16,7 @@ const BYTECODE = /(^|[/\\])__pycache__([/\\]|$)/;
 /** The hidden folders of a home folder that hold programs and libraries. */
 export const INSTALLED = new RegExp(
   [
-    /local\/(bin|lib\w*|include|share\/(uv|pipx|pnpm|fnm|mise|gem|virtualenvs|mamba))|(conda|mamba)\/envs|(virtual|v)envs?|pixi/,
+    /local\/(bin|lib(x?32|64|exec)?|include|share\/(uv|pipx|pnpm|fnm|mise|gem|virtualenvs|mamba))|(conda|mamba)\/envs|(virtual|v)envs?|pixi/,
     /cache\/pypoetry|nvm|volta|bun|deno|npm-global|node_modules|cargo|rustup|(py|rb|pl|nod)env|rvm|gem|asdf|sdkman|julia(up)?|ghcup|opam|linuxbrew/,
   ]
     .map(({ source }) => `^\\.(${source})(/|$)`)

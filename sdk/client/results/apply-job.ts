@@ -91,11 +91,12 @@ export async function applyJob(client: GridClient, job: JobSummary, folder: stri
         const present = new Set(inherited.filter((path) => done.has(path) && local.versionAt(path) !== versionAt(path)));
         const differs = unverifiedTest(attachment?.kind === 'files' ? attachment : undefined);
         const isOwnLink = (path: string): boolean => inputAt(path)?.type === 'folder' && local.versionAt(path).startsWith('link ');
-        const add = (path: string, after?: Item): void => {
+        const add = (path: string, after?: Item & Pick<FileEntry, 'isLink'>): void => {
           if (present.has(path)) return;
           if (differs(path)) refused.push({ path, reason: 'the machines of the quorum disagree' });
           else if (parentsOf(`${path}/`).some((name) => outer.has(name))) refused.push({ path, reason: 'it is outside the project' });
           else if (parentsOf(after?.type === 'folder' ? `${path}/` : path).some(isOwnLink)) refused.push({ path, reason: BEHIND_LINK });
+          else if (after?.isLink) refused.push({ path, reason: OUTER_LINK });
           // A job has a copy of each file to which a shard's own input links.
           const isOwn = input.file !== undefined && `${path}/`.startsWith(input.file.replace(/\/?$/, '/'));
           const isLink = isOwn && local.versionAt(path).startsWith('link ') && !versionAt(path).startsWith('link ');
@@ -107,13 +108,12 @@ export async function applyJob(client: GridClient, job: JobSummary, folder: stri
             after,
             report: { shard, input },
             movedTo: versionOf(after).endsWith(` ${hashAt(path)}`) ? undefined : places.get(hashAt(path)),
-            omitsWrites,
+            omitsWrites: isEmpty(inputAt(path)) ? undefined : omitsWrites,
           });
         };
         for (const entry of entries) {
           const after = entry.type === 'file' ? { ...entry, part: stagedFiles.push(entry.staged) - 1, offset: 0 } : entry;
           add(entry.path, after);
-          if (entry.type === 'file' && entry.isLink) refused.push({ path: entry.path, reason: OUTER_LINK });
           const movedFrom = entry.type === 'file' ? deletedByHash.get(entry.sha256) : undefined;
           const mode = appliedMode(entry, inputAt(movedFrom ?? entry.path), join(folder, movedFrom ?? entry.path));
           if (mode !== undefined) modes.set(after, mode);
@@ -192,6 +192,10 @@ async function unsentDeletions(client: GridClient, job: string, root: string, fo
 function isOuterLink(sent: Entry | undefined, location: string): boolean {
   if (sent?.type !== 'link') return false;
   return resolve(location, '..', sent.target) === ifPossible(() => resolve(location, '..', readlinkSync(location)));
+}
+
+function isEmpty(input: Entry | undefined): boolean {
+  return input?.type === 'file' && input.size === 0;
 }
 
 /** Two such changes with equal contents may be two appends. */

@@ -5,7 +5,7 @@ import { devNull } from 'node:os';
 import { addAbortSignal } from 'node:stream';
 import { isatty } from 'node:tty';
 
-import { note } from '#bin/terminal/print.ts';
+import { EXIT, note } from '#bin/terminal/print.ts';
 import type { InputView } from '#contract/environments/capture.ts';
 import { GridError, ifPossible } from '#runtime/errors.ts';
 import { loadKoffi } from '#runtime/os/koffi.ts';
@@ -38,17 +38,23 @@ export function standardInput(): AsyncIterable<Uint8Array> {
 /** Describes the standard input and the terminal to the job's shards. @throws GridError BAD_REQUEST if they could lose the input unnoticed */
 export function inputViewOf(flags: JobFlags, startsLikeUser: boolean, isWatched: boolean): InputView {
   const input = standardInputView(flags, startsLikeUser);
-  if (!isWatched && input.hasUnsentInput && input.inputType !== undefined)
-    throw new GridError(
-      'BAD_REQUEST',
-      'with --watch off, nothing shows whether the command reads the standard input that you have given it',
-      {
-        fix: 'add --stdin to send that input, or < /dev/null if the command needs none',
-      },
-    );
+  if (!isWatched && input.hasUnsentInput) refuseUnwatchedInput();
   const terminal = startsLikeUser ? ifPossible(() => openSync('/dev/tty', 'r')) : undefined;
   if (terminal !== undefined) closeSync(terminal);
   return { ...input, ...(terminal !== undefined && { hasTerminal: true }) };
+}
+
+/** Nothing shows whether an unwatched command reads its input. A channel counts only once it has data. */
+function refuseUnwatchedInput(): void {
+  const problem = 'with --watch off, the command does not get your standard input';
+  const fix = 'add < /dev/null if it needs none, as in a `while read` loop, or else --stdin';
+  if (!isChannel()) throw new GridError('BAD_REQUEST', problem, { fix });
+  process.stdin.on('error', () => {});
+  process.stdin.once('data', () => {
+    note(`error: ${problem}: ${fix}`);
+    process.exitCode = EXIT.failed;
+  });
+  process.stdin.unref();
 }
 
 /** It reads nothing: the data may belong to a `while read` loop. */

@@ -91,6 +91,8 @@ describe.each([
     [`printf x 1<> a.txt; printf y 1<> in/own; touch -d @${FILE_TIME} a.txt in/own`, { 'a.txt': 'xbc', 'in/own': 'yine' }],
     ['mv a.txt b.txt', { 'a.txt': 'deleted', 'b.txt': 'abc' }],
     ['mkdir .cache; mv a.txt .cache', { 'a.txt': 'deleted, with omitted writes' }],
+    ['mv e "$TMPDIR/"', { e: 'deleted, with omitted writes', 'e/x': 'deleted, with omitted writes' }],
+    ['mkdir -p ~/.npm/_logs; echo 1 > ~/.npm/_logs/debug.log; rm a.txt', { 'a.txt': 'deleted' }],
     ['mkdir __pycache__; : > __pycache__/m.pyc; rm a.txt', { 'a.txt': 'deleted' }],
     ['rm in/own', { 'in/own': 'deleted' }],
     ['rm -r d empty l', { ...DELETED_D, empty: 'deleted', l: 'deleted' }],

@@ -19,8 +19,11 @@ it.each([
   ['ana', '/home/ana/store/a.db', false],
   ['tests', '/home/ana/env/lib/python3.15/site-packages/numpy/tests/a.py', false],
   ['lib', '/home/ana/.local/lib/a.so', false],
+  ['*.db', '/opt/data/share/a.db', true],
   ['bin', '/opt/tool/1.2/bin/tool', false],
-  ['*.json', '/home/ana/miniforge3/share/a.json', false],
+  ['*.db', '/library/a.db', true],
+  ['*.db', '/var/lib/app/a.db', true],
+  ['*.db', '/usr/local/data/a.db', true],
   ['*.db', '/mnt/lab/.store/a.db', true],
   ['*.db', '/home/ana/.local/share/app/a.db', true],
   ['*.db', '/opt/data/a.db', true],
@@ -28,6 +31,12 @@ it.each([
   ['*.db', '/home/ana/mamba/a.db', true],
 ])('the pattern %s and the path %s', (pattern, location, expected) => {
   expect(new ExcludedPaths('/home/ana/project', [pattern]).has(location)).toBe(expected);
+});
+
+it('a name hides nothing in a conda environment', async () => {
+  const folder = await folderWith({ 'env/conda-meta/history': '', 'env/ssl/a.pem': '', 'keys/a.pem': '' });
+  const excluded = new ExcludedPaths('/home/ana/project', ['*.pem']);
+  expect(['env/ssl/a.pem', 'keys/a.pem'].map((name) => excluded.has(path.join(folder, name)))).toEqual([false, true]);
 });
 
 it('applies behind a link into a system folder, but an excluded link does not hide that folder', async () => {
