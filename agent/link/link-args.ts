@@ -13,7 +13,7 @@ import type { ModelsArgs } from '#agent/models/models.actor.ts';
 import type { ModelsProtocol } from '#agent/models/models.protocol.ts';
 import type { UpstreamOffers } from '#agent/models/upstream-offers.ts';
 import type { PeerService } from '#agent/peers/peer-service.ts';
-import type { AgentHello, Capabilities, FromAgent, ToAgent } from '#contract/agent/agent-link.ts';
+import type { AgentHello, AttemptSpec, Capabilities, FromAgent, ToAgent } from '#contract/agent/agent-link.ts';
 import type { LimitSet } from '#contract/agent/machine-limits.ts';
 import type { Vitals } from '#contract/agent/vitals.ts';
 import type { WakeOrder } from '#contract/agent/wake.ts';
@@ -35,6 +35,8 @@ export type LinkEvents = Required<
 export interface LinkArgs {
   readonly capabilities: Capabilities;
   readonly upstreams?: UpstreamOffers | undefined;
+  /** Identifies the files that the command of a model server may load now. */
+  readonly stampFiles?: ((command: AttemptSpec) => Promise<string>) | undefined;
   /** The vitals at the agent's start. */
   readonly vitals: Vitals;
   /** Reports later vitals, until the returned function is called. */

@@ -348,7 +348,8 @@ export class LinkAttempts {
     };
     const release = (): void => this.release(command, SERVER_UNLOADED);
     const args = { job, command: process?.argv ?? [], host: modelArgs.host, offers, fail, release };
-    return process?.server && new SandboxServer({ ...args, order: process.server });
+    const stampFiles = async (): Promise<string> => (await this.#args.stampFiles?.(command)) ?? '';
+    return process?.server && new SandboxServer({ ...args, stampFiles, order: process.server });
   }
 
   /** False if the agent is being stopped, in which case the same signal may have ended a program early (host-signal.ts). */

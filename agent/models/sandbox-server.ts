@@ -4,6 +4,7 @@ import type { RunningProcess } from '#agent/drivers/driver.ts';
 import type { StartEngine } from '#agent/inference/engine.ts';
 import { createHttpClient, type HttpClient, ServedError } from '#agent/inference/http-engine/http-client.ts';
 import { serveEngine } from '#agent/inference/http-engine/served-engine.ts';
+import type { ObservedServer } from '#agent/inference/upstream/server-signs.ts';
 import { sharesContext } from '#agent/inference/upstream/shared-context.ts';
 import { upstreamRequests } from '#agent/inference/upstream/upstream-backend.ts';
 import { describeCards, type ListedModel, modelCards } from '#agent/inference/upstream/upstream-models.ts';
@@ -30,6 +31,8 @@ export interface SandboxServerArgs {
   readonly command: readonly string[];
   readonly host: Host;
   readonly offers: UpstreamOffers | undefined;
+  /** Identifies the files that the server may load now. */
+  readonly stampFiles: () => Promise<string>;
   /** These end the attempt, with and without a failure. */
   readonly fail: (reason: string) => void;
   readonly release: () => void;
@@ -93,7 +96,11 @@ export class SandboxServer {
   }
 
   async #offerWhenReady(process: RunningProcess): Promise<void> {
-    const { job, order, command, host, offers } = this.#args;
+    const { job, order, command, host, offers, stampFiles } = this.#args;
+    const atStart = stampFiles();
+    let stamps: Promise<string[]> | undefined;
+    // The files may be replaced before the server reads them, so the first request of a batch stamps them again.
+    const files = async (): Promise<string> => (await (stamps ??= Promise.all([atStart, stampFiles()]))).join('');
     const startedAt = host.clock.now();
     if (process.sandbox?.()?.isProxyPort?.(order.port) === true)
       throw new Error(`the sandbox uses port ${order.port} for its network access: let the server listen on another`);
@@ -108,7 +115,7 @@ export class SandboxServer {
       if (Array.isArray(listed)) {
         const model = chooseModel(listed, order);
         const traits = model === undefined ? UNKNOWN_TRAITS : { ...model, sharesContext: sharesContext(model, command) };
-        const engine = this.#engineOf(root, http, model?.id ?? order.serverModel, traits);
+        const engine = this.#engineOf({ root, http, model: model?.id ?? order.serverModel, files }, traits);
         this.#state = 'offered';
         return offers?.set(this, [{ name: order.model, ...termsOf(order.sha256, traits), replica: { job, startMs }, engine }]);
       }
@@ -137,16 +144,13 @@ export class SandboxServer {
     });
   }
 
-  #engineOf(root: HttpClient, http: HttpClient, model: string | undefined, traits: UpstreamTraits): StartEngine {
+  #engineOf(server: Omit<ObservedServer, 'host'>, traits: UpstreamTraits): StartEngine {
     const { host, release, offers } = this.#args;
     const onTemplate = (): void => offers?.observe(engine, { takesTools: true });
-    const ping = (signal: AbortSignal): Promise<boolean> => checkHealth(root, signal);
+    const ping = (signal: AbortSignal): Promise<boolean> => checkHealth(server.root, signal);
     const start: StartEngine = (events) =>
       serveEngine(host, events, (onExit) => {
-        const requests = upstreamRequests(
-          { host, ping, http, root, model, onStall: (reason) => this.#lose(reason, 'hung'), onTemplate },
-          traits,
-        );
+        const requests = upstreamRequests({ ...server, host, ping, onStall: (reason) => this.#lose(reason, 'hung'), onTemplate }, traits);
         this.#onExit = (reason) => {
           requests.cancelProbe();
           onExit(reason);

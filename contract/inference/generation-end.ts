@@ -62,11 +62,14 @@ const UsedTokens = Count.max(0x8000_0000);
 export const ServerSigns = z.strictObject({
   /** The digest or the size in its list of models. */
   weights: z.string().max(200).optional(),
-  /** After a change of these names, or a stop, the weights may be the same or not. */
+  /** After a change of these texts, or a stop, the weights may be the same or not. */
   instance: z
     .strictObject({
-      /** The `system_fingerprint` and the `model` of its answer. */
-      names: z.string().max(200),
+      /** Comparable on one machine: the `system_fingerprint` and the `model` of its answer, and the stamp of a model server's files. */
+      local: z.string().max(300),
+      /** Comparable between machines: the `model` without its folder, and the `system_fingerprint` unless it names a build. */
+      model: z.string().max(100).optional(),
+      fingerprint: z.string().max(100).optional(),
       /** By the agent's wall clock, in ms: this answer, and the last stop that the agent's process has noticed, or 0. */
       seenAt: z.number(),
       stoppedAt: z.number(),

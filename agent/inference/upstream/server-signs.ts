@@ -13,11 +13,18 @@ export interface ObservedServer extends Pick<PingedServer, 'host'> {
   readonly model: string | undefined;
   /** When the agent last saw that the server had stopped, by the wall clock. It outlives the offers of the server's models. */
   readonly outages?: { lastAt: number } | undefined;
+  /** For a server that the agent has started: identifies the files that it may have loaded. */
+  readonly files?: () => Promise<string>;
 }
 
 /** A batch's next request starts within this time, and takes the list that the previous one has read at its end. */
 const FRESH_MS = 250;
 const LISTED = new WeakMap<ObservedServer, { readonly weights: string | undefined; readonly at: number }>();
+
+/** A file or folder, as opposed to a name such as `publisher/model`. */
+const PATH = /^([/\\.~]|[a-z]:[/\\])|\.gguf$/i;
+/** The `system_fingerprint` of llama-server and vLLM, which a proxy passes on. */
+const BUILD = /^(b\d+-|vllm-)/;
 
 /** Nothing listens at the server's address. */
 export function isRefused(error: unknown): boolean {
@@ -56,7 +63,15 @@ export async function withSigns<Work extends WatchedWork, T>(
   if (weights !== (before ?? weights)) throw new ServedError('UPSTREAM', 'the model was replaced during the request');
   // Ollama's digest is a hash of the weights, so its restart casts no doubt on them.
   const isHashed = kind === 'ollama' && traits.weights !== undefined;
-  const names = `${seen.fingerprint?.slice(0, 80) ?? ''} ${seen.model?.slice(-100) ?? ''}`;
-  work.onSigns?.({ weights, instance: isHashed ? undefined : { names, seenAt: server.host.clock.wall(), stoppedAt: outages.lastAt } });
+  const { model = '', fingerprint = '' } = seen;
+  const instance = {
+    local: `${fingerprint.slice(0, 80)} ${model.slice(-100)} ${(await server.files?.()) ?? ''}`,
+    // Machines with equal weights may keep them in other folders, and run other builds of a server.
+    model: (PATH.test(model) ? model.split(/[/\\]/).findLast(Boolean) : model)?.slice(-100) || undefined,
+    fingerprint: (kind === 'other' && !BUILD.test(fingerprint) && fingerprint.slice(0, 80)) || undefined,
+    seenAt: server.host.clock.wall(),
+    stoppedAt: outages.lastAt,
+  };
+  work.onSigns?.({ weights, instance: isHashed ? undefined : instance });
   return result;
 }

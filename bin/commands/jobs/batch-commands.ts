@@ -104,7 +104,10 @@ export function batchCommands(program: Command): void {
     .option('--query <text>', 'query of a reranker')
     .option('--truncate', 'embed or rerank the start of a text that is longer than the context')
     .option('--same-weights', 'keep earlier answers without a question if the grid cannot identify the model’s weights')
-    .option('--mixed-weights', 'like --same-weights, also if the server restarted or varied its model name or fingerprint during a run')
+    .option(
+      '--mixed-weights',
+      'like --same-weights, also if a server restarted during a run, or its answers differ in model name or fingerprint',
+    )
     .option('--ask-again', 'discard the earlier answers of these rows, also for later runs')
     .option('--limit <n>', 'ask only about the first rows')
     .option('--max-tokens <n>', 'longest answer, including its reasoning (default: 1024)')

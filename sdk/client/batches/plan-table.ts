@@ -18,7 +18,7 @@ export interface TableFlags extends TableSource, Omit<QuestionFlags, 'prompt'> {
   readonly limit?: number | undefined;
   /** Keeps earlier answers without a question, although the grid cannot identify the model's weights. */
   readonly sameWeights?: boolean | undefined;
-  /** Also keeps the answers of a run during which a server restarted, or changed its names. */
+  /** Also keeps the answers of a run whose servers may have had different weights. */
   readonly mixedWeights?: boolean | undefined;
   /** Discards the earlier answers of these rows, also for later runs. */
   readonly askAgain?: boolean | undefined;

@@ -21,6 +21,16 @@ export interface ResponseBody {
   readonly converted_logits?: true;
 }
 
+/** What may show that an answer has other weights than another. `local` and the times are comparable only on one device. */
+export interface ServerSigns {
+  readonly device: string;
+  readonly local: string;
+  readonly model?: string;
+  readonly fingerprint?: string;
+  readonly seen_at: number;
+  readonly stopped_at: number;
+}
+
 /** A line of an output file or an error file. A request that never ran has no `response`. */
 export interface ResponseLine {
   readonly custom_id: string;
@@ -29,7 +39,7 @@ export interface ResponseLine {
     readonly model_fingerprint?: string;
     readonly answered_at?: number;
     readonly model_weights?: string;
-    readonly model_server?: { readonly device: string; readonly names: string; readonly seen_at: number; readonly stopped_at: number };
+    readonly model_server?: ServerSigns;
   } | null;
   readonly error: ResponseBody['error'];
 }

@@ -2,7 +2,7 @@ import type { Batch } from '../api/models.ts';
 import type { GridApi } from '../grid-api.ts';
 import { hasEnded } from './progress.ts';
 import { answerOf, type Question, type Questions } from './questions.ts';
-import { type Failure, failureOf, linesOfFile, type ResponseLine } from './responses.ts';
+import { type Failure, failureOf, linesOfFile, type ResponseLine, type ServerSigns } from './responses.ts';
 import type { StoredAnswers, TablePlan } from './table-plan.ts';
 
 export type Problem = Omit<Failure, 'where'>;
@@ -13,10 +13,9 @@ export type Requests = ReadonlyMap<string, readonly [row: number, question: Ques
 /** What a server has reported about its weights. Undefined agrees with any value. */
 type Weights = StoredAnswers['weights'];
 
-type Server = NonNullable<NonNullable<ResponseLine['response']>['model_server']>;
-
 const CHANGED = { reason: 'the model or its settings were changed during the run' };
 
+const runOf = ({ id, metadata }: Batch): string => metadata?.['run'] ?? id;
 export const asksAgain = ({ metadata }: Batch): boolean => metadata?.['ask_again'] === 'true';
 /** Whether the older answers to the batch's requests no longer count, even where it fails. */
 export const supersedes = (batch: Batch): boolean => asksAgain(batch) && batch.status !== 'cancelled';
@@ -32,14 +31,11 @@ export class TableAnswers {
   readonly collected = new Set<string>();
   /** Those of this run's newest answer, or else those that the server lists, or else those of the newest earlier answer. */
   weights: Weights;
-  /** A server has restarted, or changed its `model` or `system_fingerprint`, between two answers of one run. */
-  hasServerChanged = false;
   readonly #api: Pick<GridApi, 'openFile'>;
   readonly #plan: TablePlan;
   readonly #requests: Requests;
   readonly #weightsOf = new Map<string, Weights>();
-  /** By run and device, with the first `seen_at` and the last `stopped_at`. */
-  readonly #servers = new Map<string, Server>();
+  #signs: (ServerSigns & { readonly id: string; readonly run: string })[] = [];
   /** When the newest answer of this run with known weights was given. Neither batches nor their lines end in their order. */
   #newestAt = 0;
 
@@ -84,8 +80,7 @@ export class TableAnswers {
         latest = at;
       }
       if (age === 'this run') this.#newestAt = latest;
-      if (server !== undefined)
-        this.#observe(`${age === 'earlier' ? (batch.metadata?.['run'] ?? batch.id) : age} ${server.device}`, server);
+      if (server !== undefined) this.#signs.push({ ...server, id, run: runOf(batch) });
     }
     for await (const line of linesOfFile<ResponseLine>(this.#api, batch.error_file_id)) {
       ids.push(line.custom_id);
@@ -104,23 +99,40 @@ export class TableAnswers {
       this.texts.delete(id);
       this.problems.set(id, CHANGED);
     }
-    if (others.length === 0) return;
-    this.collected.clear();
-    // The new weights explain a restart.
-    this.hasServerChanged = false;
+    if (others.length > 0) this.collected.clear();
   }
 
-  #observe(key: string, server: Server): void {
-    const known = this.#servers.get(key) ?? server;
-    const both = { ...known, seen_at: Math.min(known.seen_at, server.seen_at), stopped_at: Math.max(known.stopped_at, server.stopped_at) };
-    this.#servers.set(key, both);
-    this.hasServerChanged ||= known.names !== server.names || both.seen_at < both.stopped_at;
+  /**
+   * Why the answers of one run may have different weights. Each cause is reported once.
+   *
+   * @param current batches that count as one run, together with the others of their runs
+   */
+  takeDoubt(current: readonly Batch[]): string | undefined {
+    const own = new Set(current.map(runOf));
+    const kept = this.#signs.filter(({ id }) => this.texts.has(id));
+    const runs = Map.groupBy(kept, ({ run }) => own.has(run) || run);
+    const doubt = [...runs.values()].map(doubtOf).find(Boolean);
+    this.#signs = doubt === undefined ? kept : [];
+    return doubt;
   }
 
   #add(id: string, text: string, weights: Weights): void {
     this.texts.set(id, text);
     this.#weightsOf.set(id, weights);
   }
+}
+
+function doubtOf(signs: readonly ServerSigns[]): string | undefined {
+  for (const own of Map.groupBy(signs, ({ device }) => device).values()) {
+    const firstAt = own.reduce((first, { seen_at: at }) => Math.min(first, at), Infinity);
+    if (own.some(({ local, stopped_at: stoppedAt }) => local !== own[0]?.local || stoppedAt > firstAt))
+      return 'a server restarted, or changed its model name or system_fingerprint';
+  }
+  const [one, other] =
+    (['model', 'fingerprint'] as const)
+      .map((field) => [...new Set(signs.flatMap((each) => each[field] ?? []))])
+      .find(({ length }) => length > 1) ?? [];
+  return one && `one machine’s server answered as "${one}" and another as "${other}"`;
 }
 
 function checkedAnswer(response: ResponseLine['response'], question: Question, questions: Questions): string | Problem {

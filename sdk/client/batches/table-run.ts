@@ -99,14 +99,13 @@ export class TableRun {
     }
   }
 
-  /** Asks if a server has changed, or else about this number of an earlier run's answers. */
+  /** Asks if a run may have mixed weights, or else about this number of an earlier run's answers. */
   async #keepsAnswers(earlier: number): Promise<boolean> {
     const { model, mixedWeights } = this.#plan;
-    const { hasServerChanged, texts } = this.#answers;
-    this.#answers.hasServerChanged = false;
-    if (hasServerChanged && !mixedWeights) {
-      const cause = `A server of ${model.id} restarted, or changed its model name or system_fingerprint, during the run, and may have other weights since`;
-      return this.#host.keepsAnswers(cause, counted(texts.size, 'answer'), '--mixed-weights');
+    const doubt = this.#answers.takeDoubt(this.batches);
+    if (doubt !== undefined && !mixedWeights) {
+      const cause = `Some answers of ${model.id} may have other weights than the rest: during the run, ${doubt}`;
+      return this.#host.keepsAnswers(cause, counted(this.#answers.texts.size, 'answer'), '--mixed-weights');
     }
     const cause = `The grid cannot tell whether ${model.id} still has the weights of an earlier run`;
     return earlier === 0 || this.#host.keepsAnswers(cause, counted(earlier, 'answer'), '--same-weights');

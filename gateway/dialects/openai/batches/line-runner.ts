@@ -179,7 +179,9 @@ export class LineRunner {
           model_weights: signs?.weights,
           model_server: signs?.instance && {
             device,
-            names: signs.instance.names,
+            local: signs.instance.local,
+            model: signs.instance.model,
+            fingerprint: signs.instance.fingerprint,
             seen_at: signs.instance.seenAt,
             stopped_at: signs.instance.stoppedAt,
           },

@@ -1,7 +1,12 @@
+import { chmod, writeFile } from 'node:fs/promises';
+import path from 'node:path';
+
 import { expect, it, onTestFinished } from 'vitest';
 
 import { startGrid } from '#tests/support/grid.ts';
+import { temporaryFolder } from '#tests/support/temporary-folder.ts';
 import { userFolder } from '#tests/support/user-folder.ts';
+import { waitUntil } from '#tests/support/wait-until.ts';
 
 import { servedModel } from './served-model.ts';
 
@@ -28,4 +33,27 @@ it('a table keeps its answers until the server may answer otherwise', async () =
   expect(await run('--same-weights')).toMatchObject({ reused: 2, sent: 0 });
   await serve('two');
   expect(await run()).toMatchObject({ reused: 0, sent: 2, failed: 0 });
+});
+
+it.each([
+  ['the same files gives its table', false],
+  ['other files of the same size gives no mixed table', true],
+])('a server that restarts during a run with %s', async (_what, isReplaced) => {
+  const grid = await startGrid();
+  onTestFinished(() => grid.end());
+  const shared = await temporaryFolder('weights');
+  await chmod(shared, 0o755);
+  await writeFile(path.join(shared, 'weights'), 'one');
+  await grid.startAgent('first', { slots: 2, more: ['--share', `models=${shared}`] });
+  const echo = servedModel(grid, 'echo');
+  const command = ['sh', '-c', 'exec python3 echo-server.py "$(cat /data/models/weights)"'];
+  await echo.serve(import.meta.dirname, '--mount', 'models', '--input', 'echo-server.py', '--', ...command);
+  const { corpgrid } = await userFolder(grid, { 'in.csv': 'id,Text\n1,a\n2,hold\n' });
+  const run = corpgrid(...COMMAND);
+  await waitUntil('one row is answered', async () => (await grid.client.batches(1)).data[0]?.request_counts.completed === 1, 60_000);
+  if (isReplaced) await writeFile(path.join(shared, 'weights'), 'two');
+  await expect(echo.ask('die')).resolves.toBe(isReplaced ? 'two die' : 'one die');
+  await echo.exec('touch ~/go');
+  expect(await run).toMatchObject(isReplaced ? { code: 1, stderr: expect.stringContaining('may have other weights') } : { code: 0 });
+  expect(JSON.parse((await corpgrid(...COMMAND, '--mixed-weights')).stdout)).toMatchObject({ reused: 2, failed: 0 });
 });

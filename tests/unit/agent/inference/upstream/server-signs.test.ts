@@ -43,12 +43,23 @@ it('fails a request during which the model is replaced', async () => {
   await expect(embedder((await scriptedHttp(replies)).url, OLLAMA)()).rejects.toThrow('replaced');
 });
 
+it.each([
+  ['llama-server', '/home/ada/m.gguf', 'any', { model: 'm.gguf' }],
+  ['other', 'C:\\models\\m.gguf', 'b7000-1a2b3c4', { model: 'm.gguf' }],
+  ['other', '/srv/m/', 'vllm-0.36.0-1a2b', { model: 'm' }],
+  ['other', 'publisher/m', 'fp_1', { model: 'publisher/m', fingerprint: 'fp_1' }],
+] as const)('leaves folders and builds out of what machines compare: %s, %s, %s', async (kind, model, fingerprint, compared) => {
+  const { url } = await scriptedHttp({ '/v1/embeddings': json({ ...VECTOR, model, system_fingerprint: fingerprint }) });
+  const { instance } = (await embedder(url, { kind })()) ?? {};
+  expect(instance).toEqual({ ...compared, local: `${fingerprint} ${model} `, seenAt: expect.any(Number), stoppedAt: 0 });
+});
+
 it('takes a refused connection for a restart, but not an error of the server', async () => {
   const replies = { '/v1/embeddings': json({ ...VECTOR, model: 'm-1' }) };
   const outages = { lastAt: 0 };
   const embed = embedder((await scriptedHttp(replies)).url, {}, outages);
   const first = await embed();
-  expect(first?.instance).toMatchObject({ names: ' m-1', stoppedAt: 0 });
+  expect(first?.instance).toMatchObject({ local: ' m-1 ', stoppedAt: 0 });
   const working = replies['/v1/embeddings'];
   replies['/v1/embeddings'] = json({}, 503);
   await expect(embed()).rejects.toThrow('503');

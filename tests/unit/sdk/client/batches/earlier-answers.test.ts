@@ -270,8 +270,8 @@ describe('a table does not mix the answers of two listed digests', () => {
 });
 
 describe('a server that restarts during a run', () => {
-  const instance = (names: string, device = 'a') => ({ model_server: { device, names, seen_at: 1, stopped_at: 0 } });
-  const seen = (at: number, stopped: number) => ({ model_server: { device: 'a', names: '', seen_at: at, stopped_at: stopped } });
+  const instance = (local: string, device = 'a', more = {}) => ({ model_server: { device, local, ...more, seen_at: 1, stopped_at: 0 } });
+  const seen = (at: number, stopped: number) => ({ model_server: { device: 'a', local: '', seen_at: at, stopped_at: stopped } });
 
   it('is reported also for a batch that has ended without a client', async () => {
     const grid = changingGrid(seen(10, 0), seen(30, 20));
@@ -303,5 +303,31 @@ describe('a server that restarts during a run', () => {
 
   it('is not confused with a second machine', async () => {
     expect((await changingGrid(instance('0'), instance('1', 'b')).run(FILES)).failures).toEqual([]);
+  });
+
+  it.each(['model', 'fingerprint'])('is no different from two machines that disagree about the %s', async (field) => {
+    const [one, two] = [instance('', 'a', { [field]: 'one' }), instance('', 'b', { [field]: 'two' })];
+    const grid = changingGrid(one, two);
+    await expect(grid.run(FILES)).rejects.toThrow('answered as "two" and another as "one"');
+    expect((await grid.run(FILES, { mixedWeights: true })).text).toBe(tableOf('old', 'new'));
+    for (const equal of [instance('', 'b'), instance('', 'b', { [field]: 'one' })])
+      expect((await changingGrid(one, equal).run(FILES)).failures).toEqual([]);
+  });
+
+  it('is not hidden by an earlier change of the listed weights', async () => {
+    const grid = unidentifiedGrid();
+    grid.reply = () => {
+      grid.server.signs = { model_weights: grid.sent.length === 1 ? 'one' : 'two', ...instance(String(grid.sent.length)) };
+      return said('text');
+    };
+    await expect(grid.run({ 't.csv': 'text\nx\ny\nz\n' })).rejects.toThrow('may have other weights');
+  });
+
+  it('is reported between an ended and a running batch of one run', async () => {
+    const grid = changingGrid(instance('0'), instance('1'));
+    await grid.run(FILES, { limit: 1 });
+    await (await grid.plan(FILES, SAME)).start();
+    grid.batches[1] = { ...grid.batches[1], metadata: grid.batches[0].metadata };
+    await expect(grid.run(FILES, SAME)).rejects.toThrow('may have other weights');
   });
 });
