@@ -175,7 +175,7 @@ export class LineRunner {
           body,
           headers,
           model_fingerprint: status === 200 && fingerprints.size > 0 ? [...fingerprints].join() : undefined,
-          answered_at: signs && host.clock.now(),
+          answered_at: signs && host.clock.wall(),
           model_weights: signs?.weights,
           model_server: signs?.instance && {
             device,
