@@ -163,6 +163,8 @@ it('the user decides about an upstream’s earlier answers, and another agent fa
 
   const { stdout } = await corpgrid(...COMMAND, '--ask-again', '--no-wait');
   expect(stdout).toContain('repeat this command with --same-weights instead of --ask-again');
+  // The grid may delete that batch before the next run.
+  expect(await readFile(path.join(folder, 'out.csv.answers'), 'utf8')).not.toContain('EARLY');
   await waitUntil('the batch has ended', () => hasLostInput(grid));
   expect(await run('--same-weights')).toMatchObject({ reused: 2, sent: 0, failed: 0 });
 
@@ -214,6 +216,26 @@ it.each(['model', 'system_fingerprint'])('an upstream whose answers change their
   expect(await corpgrid(...COMMAND, '--mixed-weights')).toMatchObject({ code: 0 });
 });
 
+it.each([
+  [{ model: 'echo-1' }, { model: 'echo-2' }, 1],
+  [{ system_fingerprint: 'fp_1' }, { system_fingerprint: 'fp_2' }, 1],
+  [{ model: '/a/m.gguf', system_fingerprint: 'b1-abc' }, { model: '/b/m.gguf', system_fingerprint: 'b2-def' }, 0],
+])('a table of two machines that answer with %j and %j exits with %d', async (one, other, code) => {
+  const [first, second] = [await echoUpstream((prompt) => prompt === 'late'), await echoUpstream(() => false)];
+  Object.assign(first.names, one);
+  Object.assign(second.names, other);
+  const grid = await startTestGrid();
+  const agent = await grid.startAgent('a', { more: ['--upstream', first.url] });
+  await waitUntil('the model is offered', async () => (await grid.client.models()).length > 0);
+  const { corpgrid } = await userFolder(grid, { 'in.csv': 'id,Text\n1,early\n2,late\n' });
+  const run = corpgrid(...COMMAND);
+  await waitUntil('one row is answered', async () => (await grid.client.batches(1)).data[0]?.request_counts.completed === 1);
+  await grid.startAgent('b', { more: ['--upstream', second.url] });
+  await waitUntil('both machines offer the model', async () => (await grid.client.models())[0]?.replicas.length === 2);
+  await agent.kill();
+  expect(await run).toMatchObject({ code, stderr: expect.stringContaining(code === 0 ? '2 of 2 rows' : 'may have other weights') });
+});
+
 it('an answer under earlier settings does not get the fingerprint of the later ones', async () => {
   const upstream = await echoUpstream((prompt) => prompt === 'late');
   const grid = await startTestGrid();
@@ -228,6 +250,8 @@ it('an answer under earlier settings does not get the fingerprint of the later o
   await waitUntil('the batch has ended', async () => (await grid.client.batches(1)).data[0]?.status === 'completed');
   const [{ output_file_id: file }] = (await grid.client.batches(1)).data;
   const { response } = await (await grid.client.openFile(file)).json();
+  // Answers are ordered across coordinators, so this is the wall clock.
+  expect(response.answered_at).toBeGreaterThan(Date.UTC(2020));
   expect(response.model_fingerprint).not.toBe((await grid.client.callableModel('echo')).fingerprint);
 });
 

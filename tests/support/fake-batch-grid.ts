@@ -39,7 +39,10 @@ export function fakeGrid(reply: (body: Body) => object = (body) => said(promptOf
       };
     },
     addFile: async (form) => ({ id: String(files.push(await (form.get('file') as Blob).text()) - 1) }),
-    openFile: async (id) => new Response(files[Number(id)]),
+    async openFile(id) {
+      if (files[Number(id)] === undefined) throw new GridError('NOT_FOUND', `No file found with id '${id}'`);
+      return new Response(files[Number(id)]);
+    },
     batches: async () => ({ data: batches.toReversed() }),
     async createBatch(order) {
       const open = { status: 'in_progress', errors: null, output_file_id: null, error_file_id: null, created_at: batches.length };

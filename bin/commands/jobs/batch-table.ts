@@ -120,6 +120,7 @@ export async function runOnTable(options: TableOptions): Promise<void> {
         api,
         follow: (poll, isOver) => follow(poll, isOver, listener, { signal }),
         onProgress: (text) => progress.update(text),
+        onDiscarded: (remaining) => saveAnswers(answersFile, remaining, answerReaders()),
         keepsAnswers(cause, answers, option) {
           progress.end();
           return keepsAnswers(cause, answers, option, options);

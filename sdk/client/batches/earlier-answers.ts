@@ -4,13 +4,15 @@ import type { Batch } from '../api/models.ts';
 import { hasEnded } from './progress.ts';
 import type { Questions } from './questions.ts';
 import { linesOfFile } from './responses.ts';
-import { asksAgain, type Requests, supersedes, type TableAnswers } from './table-answers.ts';
-import { retried, type TableHost, type TablePlan } from './table-plan.ts';
+import { asksAgain, listsAllRequests, type Requests, supersedes, type TableAnswers } from './table-answers.ts';
+import { cardOf, retried, type TableHost, type TablePlan } from './table-plan.ts';
 
 /**
  * Chooses among the answers of a table's earlier runs: those that the caller has stored, and those in the grid's batches, which are
  * recognized by a digest in their metadata. They are read newest first.
  */
+
+type Source = Batch | 'stored';
 
 /** A running batch of an earlier run. */
 interface Joinable {
@@ -53,21 +55,26 @@ export async function readEarlier(
     return all;
   }
 
-  async function read(source: Batch): Promise<void> {
+  /** Returns the ids of the batch's requests, or null if it has lost some. */
+  async function read(source: Batch): Promise<string[] | null> {
     let batch = source.status === 'cancelling' ? await host.follow(() => api.batch(source.id), hasEnded) : source;
-    let ids = hasEnded(batch) ? null : await retried(host, () => readRunning(batch)).catch(nullIfNotFound);
+    const ids = hasEnded(batch) ? null : await retried(host, () => readRunning(batch)).catch(nullIfNotFound);
+    if (ids !== null) return ids;
     // A batch that has ended since has lost its input.
-    if (ids === null && !hasEnded(batch)) batch = await retried(host, () => api.batch(source.id));
-    ids ??= await retried(host, () => answers.collect(batch, 'earlier', isUsable));
-    if (supersedes(batch)) for (const id of ids) superseded.add(id);
+    if (!hasEnded(batch)) batch = await retried(host, () => api.batch(source.id));
+    const ended = await retried(host, () => answers.collect(batch, 'earlier', isUsable));
+    return listsAllRequests(batch) ? ended : null;
   }
 
   const isAllKept = [...stored.answers.keys()].every((id) => requests.has(id));
   for (const source of sourcesOf(plan, listed)) {
     if (source === 'stored') answers.addStored(stored, isUsable);
     else if (isAllKept && stored.batches.includes(source.id)) answers.collected.add(source.id);
-    // Its files may have been deleted. The requests are then sent again.
-    else if (answers.texts.size < requests.size) await read(source).catch(nullIfNotFound);
+    else if (answers.texts.size < requests.size) {
+      // Its files may have been deleted. The requests are then sent again, and any older answer may be one that it has superseded.
+      const ids = await read(source).catch(nullIfNotFound);
+      if (supersedes(source)) for (const id of ids ?? requests.keys()) superseded.add(id);
+    }
   }
   answers.dropOtherWeights();
   // A batch may wait for its model for a day.
@@ -75,17 +82,19 @@ export async function readEarlier(
 }
 
 /** The table's batches and its stored answers, newest first. */
-function sourcesOf({ stored, metadata }: TablePlan, listed: readonly Batch[]): (Batch | 'stored')[] {
+function sourcesOf({ stored, metadata, model }: TablePlan, listed: readonly Batch[]): Source[] {
   const { id: newest, created_at: storedAt = -1 } = stored.newest ?? {};
   const isListed = listed.some(({ id }) => id === newest);
   // A colleague's batch is not listed.
   const known = listed.findIndex((batch) => (isListed ? batch.id === newest : batch.created_at <= storedAt));
-  // The input may have had another name when its rows were asked again.
-  const isRelated = (batch: Batch): boolean =>
-    batch.metadata?.['table'] === metadata.table ||
-    (stored.answers.size > 0 && asksAgain(batch) && batch.metadata?.['model'] === metadata.model);
-  const at = known < 0 ? listed.length : known;
-  return [...listed.slice(0, at).filter(isRelated), 'stored', ...listed.slice(at).filter(isRelated)];
+  const all = (listed as readonly Source[]).toSpliced(known < 0 ? listed.length : known, 0, 'stored');
+  const isOwn = (source: Source): boolean =>
+    source === 'stored' ? stored.answers.size > 0 : source.metadata?.['table'] === metadata.table;
+  const oldest = all.findLastIndex(isOwn);
+  // The input or the model may have had another name when the rows were asked again.
+  const maySupersede = (source: Source): boolean =>
+    source !== 'stored' && asksAgain(source) && cardOf(source)?.fingerprint === model.fingerprint;
+  return all.filter((source, at) => isOwn(source) || (at < oldest && maySupersede(source)));
 }
 
 /** A batch delivers only at its end, so one that mostly has other requests is not worth the wait. */

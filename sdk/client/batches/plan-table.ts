@@ -7,7 +7,7 @@ import { readWhole } from '../pack/read-lines.ts';
 import { badFlag } from '../run-flags/units.ts';
 import { readInputTable, sourceOf, type TableSource } from './input-table.ts';
 import { placeholdersOf, type QuestionFlags, questionsOf, rowFiller } from './questions.ts';
-import { latestBatches, NO_ANSWERS, type StoredAnswers, type TableHost } from './table-plan.ts';
+import { cardOf, latestBatches, NO_ANSWERS, type StoredAnswers, type TableHost } from './table-plan.ts';
 import { digestOf, TableRun } from './table-run.ts';
 
 export interface TableFlags extends TableSource, Omit<QuestionFlags, 'prompt'> {
@@ -29,15 +29,15 @@ async function findModel(
   host: TableHost,
   id: string,
   stored: StoredAnswers,
-  tableOf: (model: CallableModel) => string,
+  tableOf: (model: Pick<CallableModel, 'fingerprint'>) => string,
 ): Promise<{ model: CallableModel; isOffline: boolean }> {
   try {
     return { model: await host.api.callableModel(id), isOffline: false };
   } catch (error) {
     nullIfNotFound(error);
-    const cards = (await latestBatches(host)).flatMap(({ metadata }) => {
-      const card = metadata?.['model'] === id ? metadata['card'] : undefined;
-      return card === undefined ? [] : { model: { ...(JSON.parse(card) as CallableModel), id }, table: metadata?.['table'] };
+    const cards = (await latestBatches(host)).flatMap((batch) => {
+      const card = batch.metadata?.['model'] === id ? cardOf(batch) : undefined;
+      return card === undefined ? [] : { model: { ...card, id }, table: batch.metadata?.['table'] };
     });
     // Another table may have used other settings of the model since.
     const own = cards.find(({ model, table }) => table === tableOf(model))?.model;
@@ -58,7 +58,8 @@ export async function planTable(host: TableHost, packing: Packing, given: TableF
   if ([csv, jsonl, each].filter((source) => source !== undefined).length !== 1)
     throw badFlag('--model', 'a model needs exactly one source of rows', 'give --csv FILE, --jsonl FILE or --each PATTERN');
   const flags = { ...given, prompt: given.prompt ?? (each === undefined ? '' : '{text}') };
-  const tableOf = ({ fingerprint }: CallableModel): string => digestOf(fingerprint, flags.prompt, csv ?? jsonl ?? each?.[0]);
+  const tableOf = ({ fingerprint }: Pick<CallableModel, 'fingerprint'>): string =>
+    digestOf(fingerprint, flags.prompt, csv ?? jsonl ?? each?.[0]);
   const { model, isOffline } = await findModel(host, given.model, stored, tableOf);
   const schemaText = schema && (await readWhole(await sourceOf(packing, schema, '--schema'))).lines.join('');
   const questions = questionsOf(model, flags, schemaText);

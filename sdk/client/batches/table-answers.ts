@@ -20,6 +20,9 @@ export const asksAgain = ({ metadata }: Batch): boolean => metadata?.['ask_again
 /** Whether the older answers to the batch's requests no longer count, even where it fails. */
 export const supersedes = (batch: Batch): boolean => asksAgain(batch) && batch.status !== 'cancelled';
 
+/** Whether its files have a line for each request. */
+export const listsAllRequests = (batch: Batch): boolean => hasEnded(batch) && batch.status !== 'failed';
+
 export const differ = (one: Weights, other: Weights): boolean => (one ?? other) !== (other ?? one);
 
 /** The answers to a table's requests. The first that is added for a request stays. */
@@ -88,7 +91,7 @@ export class TableAnswers {
     }
     // The next run must read the failures of a superseding batch again, or it would take older answers.
     const covered = supersedes(batch) ? this.texts : this.#requests;
-    if (hasEnded(batch) && ids.every((id) => covered.has(id))) this.collected.add(batch.id);
+    if (listsAllRequests(batch) && ids.every((id) => covered.has(id))) this.collected.add(batch.id);
     return ids;
   }
 

@@ -1,3 +1,5 @@
+import { ifPossible } from '#runtime/errors.ts';
+
 import type { Batch, CallableModel } from '../api/models.ts';
 import type { GridApi } from '../grid-api.ts';
 import type { InputTable } from './input-table.ts';
@@ -30,6 +32,8 @@ export interface TableHost {
   /** False asks about all rows again. It throws if nobody can be asked. @param answers such as "3 answers" */
   readonly keepsAnswers: (cause: string, answers: string, option: '--same-weights' | '--mixed-weights') => Promise<boolean>;
   readonly onProgress: (text: string) => void;
+  /** The rows were sent again, and these stored answers remain. The grid may forget that batch before the next run. */
+  readonly onDiscarded?: (remaining: StoredAnswers) => Promise<void>;
 }
 
 export interface TablePlan {
@@ -46,6 +50,11 @@ export interface TablePlan {
   readonly askAgain: boolean;
   readonly fillerOf: ReturnType<typeof rowFiller>;
   readonly metadata: { readonly table: string; readonly model: string; readonly name: string; readonly card: string };
+}
+
+/** The model of a table's batch, as its run found it. */
+export function cardOf({ metadata }: Batch): Pick<CallableModel, 'kind' | 'fingerprint' | 'context_length'> | undefined {
+  return ifPossible(() => JSON.parse(metadata?.['card'] ?? '') as CallableModel) ?? undefined;
 }
 
 export function retried<T>(host: TableHost, request: () => Promise<T>): Promise<T> {

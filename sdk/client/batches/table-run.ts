@@ -44,11 +44,14 @@ export class TableRun {
   #answers: TableAnswers;
   #reused: readonly string[] = [];
   #newest: Batch | undefined;
+  /** The caller's answers, without those that this run has discarded. */
+  #stored: StoredAnswers;
   #askingAgain: 'no' | 'sending' | 'sent' = 'no';
 
   constructor(host: TableHost, plan: TablePlan) {
     this.#host = host;
     this.#plan = plan;
+    this.#stored = plan.stored;
     this.#answers = new TableAnswers(host.api, plan, this.#requests);
     this.#rows = plan.table.rows.map(({ problem, isBlank }, row) => {
       if (isBlank === true) return [];
@@ -121,6 +124,8 @@ export class TableRun {
     this.#askingAgain = 'sending';
     await this.#send(all);
     this.#askingAgain = 'sent';
+    this.#stored = { ...this.#stored, batches: [], answers: new Map(this.#storedOfOthers()) };
+    await this.#host.onDiscarded?.(this.#stored);
   }
 
   #checkOnline(): void {
@@ -174,12 +179,16 @@ export class TableRun {
 
   /** Also has the stored answers of other rows. Later batches may have superseded those, so `newest` stays. */
   get storedWithOthers(): StoredAnswers {
-    const { stored, model } = this.#plan;
+    const stored = this.#stored;
+    const { model } = this.#plan;
     const { texts, weights } = this.#answers;
     // The next run finds this run's answers in their batches.
     if (differ(weights, stored.weights)) return stored;
-    const others = [...stored.answers].filter(([id]) => !this.#requests.has(id));
-    return { ...stored, answers: new Map([...others, ...texts]), weights: weights ?? stored.weights, model };
+    return { ...stored, answers: new Map([...this.#storedOfOthers(), ...texts]), weights: weights ?? stored.weights, model };
+  }
+
+  #storedOfOthers(): [id: string, answer: string][] {
+    return [...this.#stored.answers].filter(([id]) => !this.#requests.has(id));
   }
 
   /** One for each row that lacks an answer. */
@@ -205,8 +214,9 @@ export class TableRun {
       this.#plan.questions.all.every(({ columns }) => columns.join() === DEFAULT_COLUMN) &&
       !failures.some(({ code }) => code === 'context_length_exceeded' || code === 'content_filter') &&
       this.batches.length > 0 &&
-      this.batches.every(({ status, output_file_id: file }) => status === 'completed' && file === null) &&
-      this.#answers.texts.size === 0
+      this.batches.every(({ status }) => status === 'completed') &&
+      // An encoder refuses each row. A decoder writes text that is mostly empty or endless.
+      this.#answers.texts.size < this.#answers.problems.size
     )
       notes.push(`the kind of ${id} is unknown. If it embeds, an admin must run \`corpgrid models set ${id} --kind embeddings\``);
     return notes;

@@ -1,6 +1,7 @@
 import { describe, expect, it } from 'vitest';
 
 import { GridError } from '#runtime/errors.ts';
+import type { Batch } from '#sdk/client/api/models.ts';
 import { fakeGrid, promptOf, said } from '#tests/support/fake-batch-grid.ts';
 
 /** Tables on a model whose weights the grid cannot identify. */
@@ -89,6 +90,25 @@ describe.each(['stored answers', 'the grid’s batches', 'both'])('after a finis
     expect(await sameWeights(again.stored)).toBe(tableOf('new'));
   });
 
+  it.each([
+    ['has lost its output', (batch: Batch) => ({ ...batch, output_file_id: 'deleted' })],
+    ['has lost its input', (batch: Batch) => ({ ...batch, status: 'in_progress', input_file_id: 'deleted', output_file_id: null })],
+    ['has failed', (batch: Batch) => ({ ...batch, status: 'failed', output_file_id: null })],
+  ])('brings back no discarded answer if the batch of --ask-again %s', async (_what, change) => {
+    const { grid, sameWeights } = await afterRun();
+    await grid.run(FILES, AGAIN);
+    grid.batches[1] = change(grid.batches[1]) as Batch;
+    const { batch } = grid.api;
+    grid.api.batch = async (id) => (id === '1' ? grid.batches[1] : batch(id));
+    expect(await sameWeights()).toBe(tableOf('new'));
+  });
+
+  it.each([{ csv: './t.csv' }, { model: 'alias' }])('brings back no answer that was discarded under the name %j', async (name) => {
+    const { grid, sameWeights } = await afterRun();
+    await grid.run(FILES, { ...AGAIN, csv: './t.csv', ...name });
+    expect(await sameWeights()).toBe(tableOf('new'));
+  });
+
   it('joins a running batch of --ask-again', async () => {
     const { grid, sameWeights } = await afterRun();
     await (await grid.plan(FILES, AGAIN)).start();
@@ -128,6 +148,15 @@ it('keeps the answers of --ask-again when the grid no longer lists their batch',
   grid.batches.length = 0;
   expect((await grid.run(FILES, SAME, 'csv', stored)).text).toBe(tableOf('old'));
   expect(grid.batches).toEqual([]);
+});
+
+it('a trial with other weights stores no answer that it has discarded', async () => {
+  const grid = changingGrid({ model_weights: 'one' }, { model_weights: 'two' });
+  const { stored } = await grid.run(FILES, { limit: 1 });
+  const trial = await grid.plan(FILES, { ...AGAIN, limit: 1 }, undefined, stored);
+  await trial.start();
+  await trial.finish();
+  expect(trial.storedWithOthers.answers.size).toBe(0);
 });
 
 it('asks before it joins a running batch', async () => {

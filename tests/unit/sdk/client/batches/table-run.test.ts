@@ -177,6 +177,12 @@ describe('the table that comes back', () => {
     expect(notes.at(-1)).toContain('run it again');
   });
 
+  it('has advice about the kind of a decoder that embeds, and writes no usable text', async () => {
+    const replies: Record<string, object> = { a: said('!!!!', 'length'), b: said(''), c: said('the') };
+    const { notes } = await fakeGrid((body) => replies[promptOf(body)], null).run({ 't.csv': 'n,text\n1,a\n2,b\n3,c\n' });
+    expect(notes.at(-1)).toContain('models set m --kind embeddings');
+  });
+
   it('has no advice about the kind of the model after a cancellation', async () => {
     const grid = fakeGrid(undefined, null);
     grid.api.batch = async () => ({ ...grid.batches[0], status: 'cancelled' });
