@@ -136,6 +136,31 @@ describeRealGridUi('tables and batches', (ui) => {
     await run('4 of 4 rows answered', 'Ask all rows again');
   });
 
+  it('gives the table of a model that no machine offers any more', async () => {
+    const upstream = await echoUpstream(() => false);
+    upstream.card.id = 'leaving';
+    await ui.grid.startAgent('cy', { more: ['--upstream', upstream.url] });
+    const isOffered = async () => (await ui.grid.client.models()).some(({ name }) => name === 'leaving');
+    await waitUntil('the model is offered', isOffered);
+    const page = await ui.open('/models/leaving');
+    async function run(): Promise<void> {
+      await page
+        .getByLabel('Files to add')
+        .setInputFiles({ name: 'rows.csv', mimeType: 'text/csv', buffer: Buffer.from('id,Text\n1,a\n') });
+      await page.getByLabel('Prompt', { exact: true }).fill('{Text}');
+      await page.getByRole('button', { name: 'Run', exact: true }).click();
+    }
+    await run();
+    await page.getByText('1 of 1 row answered').waitFor();
+    upstream.card.id = 'another';
+    await waitUntil('the model is gone', async () => !(await isOffered()));
+    await page.goto(new URL('/models', page.url()).href);
+    await page.getByRole('link', { name: 'leaving', exact: true }).click();
+    await run();
+    await page.getByRole('button', { name: 'Keep its 1 answer' }).click();
+    await page.getByText('1 of 1 row answered (1 answer reused)').waitFor();
+  });
+
   it.each(['dropped', 'picked'])('never runs the old version of a %s script that was edited', async (how) => {
     const script = path.join(await temporaryFolder('drop'), 'say.sh');
     await writeFile(script, 'echo old');

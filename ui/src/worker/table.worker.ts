@@ -34,7 +34,7 @@ async function follow<T>(poll: () => Promise<T>, isOver: (state: T) => boolean):
     } catch (error) {
       const code = error instanceof GridProblem ? error.problem.code : error instanceof GridError ? error.code : '';
       // The model API has the codes in lower case.
-      if (code === 'not_found') throw new GridError('NOT_FOUND', messageOf(error));
+      if (code.endsWith('not_found')) throw new GridError('NOT_FOUND', messageOf(error));
       if (!isTransient({ code: code.toUpperCase() })) throw error;
       pause = RETRY_MS;
     }
@@ -53,7 +53,9 @@ const runner = {
   ): Promise<Outcome<AnsweredTable>> {
     return outcomeOf(async () => {
       mountFiles(files);
-      const api = createGridHttp({ base: '', key, fetch: (url, init) => fetch(url, init) });
+      const http = createGridHttp({ base: '', key, fetch: (url, init) => fetch(url, init) });
+      // The run recognizes an offline model by the error of `follow`.
+      const api = { ...http, callableModel: (id: string) => follow(() => http.callableModel(id), Boolean) };
       const packing = new Packing('/', { fromFlags: true });
       const run = await planTable({ api, follow, onProgress, keepsAnswers }, packing, flags);
       await run.start();

@@ -32,6 +32,7 @@
   const batches = $derived(matching.filter((batch, at) => at < SHOWN || !hasEnded(batch)));
   /** The unfinished batches that may need the model. One from a file of requests does not say which model it uses. */
   export const unfinished = (): string[] => (list.value?.data ?? []).filter((batch) => !hasEnded(batch) && (matching.includes(batch) || batch.metadata?.['model'] === undefined)).map(nameOf);
+  export const latest = (): Batch | undefined => matching[0];
   const nameOf = ({ id, metadata }: Batch): string => metadata?.['name'] ?? id;
 
   function glyphOf(batch: Batch): CellKind {
@@ -50,8 +51,9 @@
     <DataTable rows={batches} key={({ id }) => id}>
       {#snippet columns(batch)}
         {const { id, status, request_counts: counts, output_file_id: output, error_file_id: errors } = $derived(batch)}
+        {const model = $derived(batch.metadata?.['model'])}
         <Column name="Batch" kind="header" title={id}>{nameOf(batch)}</Column>
-        {#if !names}<Column name="For">{batch.metadata?.['model'] ?? batch.endpoint}</Column>{/if}
+        {#if !names}<Column name="For">{#if model}<a href="/models/{encodeURIComponent(model)}">{model}</a>{:else}{batch.endpoint}{/if}</Column>{/if}
         <Column name="Started" width="96px" desktopOnly>{clock(batch.created_at * 1_000, now.current)}</Column>
         <Column name="State" class="wrap"><Cell kind={glyphOf(batch)} />{status.replace('_', ' ')} <span>{problemLines(batch)[0]}</span></Column>
         <Column name="Answered" kind="number" width="140px">{count(counts.completed)} of {count(counts.total)}</Column>

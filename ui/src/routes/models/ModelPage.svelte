@@ -2,6 +2,7 @@
   import { kindOf } from '#contract/inference/model-kind.ts';
   import { minReplicasOf } from '#contract/inference/model-settings.ts';
   import type { ModelReport } from '#contract/inference/models.ts';
+  import { cardOf } from '#sdk/client/batches/table-plan.ts';
 
   import { useMay, useRouter, useSession } from '../../app/context.ts';
   import { usePolled } from '../../app/polled.svelte.ts';
@@ -132,6 +133,11 @@
         <Section title="Settings"><SettingsForm {model} onfitquery={(query) => (fitQuery = query)} /></Section>
       </div>
     </div>
+  {:else if isGone && may('POST /v1/batches')}
+    <!-- The answers of an offline model remain in its batches. -->
+    {const latest = $derived(batchList?.latest())}
+    {#if latest}{#key name}<TableForm model={name} kind={cardOf(latest)?.kind ?? undefined} />{/key}{/if}
+    <BatchList bind:this={batchList} names={[name]} />
   {:else if !report.problem}
     <Skeleton label="The model is loading" />
   {/if}
