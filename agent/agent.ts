@@ -116,9 +116,8 @@ export async function startAgent(options: AgentOptions): Promise<Agent> {
     printGpus(capabilities.gpus, foundGpus.problems, log);
     const sensors = (openedSensors = openSensors({ clock: host.clock, folder, root: options.systemRoot, gpus, whileInUse, isLocal, log }));
     const { caches } = control;
-    const cacheOptions = { now: () => host.clock.wall(), admit: caches.admit };
     const cacheUsers = { folder, journal, compute, closeIdle: () => runner.closeIdle() };
-    const { bundles, environments, layers, jobData } = await openCaches(options, cacheUsers, cacheOptions);
+    const { bundles, environments, layers, jobData } = await openCaches(options, cacheUsers, host, caches);
     const modelFiles = { folder: modelFolder, quotaBytes: options.modelsDiskBytes, own: own.map(({ file }) => file), admit: caches.admit };
     const readRoom = await watchRoom(() => diskOf(folder.work), [bundles, environments, layers]);
     let engines: ModelEngines | undefined = undefined;
@@ -254,14 +253,16 @@ async function openBulkWork(host: Host, isWatched: boolean, log: AgentOptions['l
 async function openCaches(
   { bundlesDiskBytes = DEFAULT_BUNDLES_DISK_BYTES, environmentsDiskBytes = DEFAULT_ENVIRONMENTS_DISK_BYTES }: AgentOptions,
   { folder, journal, compute, closeIdle }: { folder: StateFolder; journal: Journal; compute: Compute; closeIdle: () => Promise<void> },
-  cacheOptions: { now: () => number; admit: Caches['admit'] },
+  host: Host,
+  { admit }: Pick<Caches, 'admit'>,
 ): Promise<{
   readonly bundles: BundleCache;
   readonly environments: EnvironmentCache;
   readonly layers: LayerCache;
   readonly jobData: JobData;
 }> {
-  const { now } = cacheOptions;
+  const now = (): number => host.clock.wall();
+  const cacheOptions = { now, admit };
   const at = (name: string): string => path.join(folder.root, name);
   const environments = await new EnvironmentCache({
     folder: at(CACHE_FOLDERS.environments),

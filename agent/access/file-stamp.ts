@@ -1,8 +1,15 @@
 import { spawn } from 'node:child_process';
 import { createHash } from 'node:crypto';
 
-import type { AgentOptions } from '#agent/agent-options.ts';
 import type { AttemptSpec } from '#contract/agent/agent-link.ts';
+
+import type { OwnerAccess } from './job-access.ts';
+
+/** The folders that the machine's owner lets commands read. */
+interface OwnerFolders {
+  readonly access?: OwnerAccess | undefined;
+  readonly software?: readonly string[] | undefined;
+}
 
 /** A request waits for the listing, and the watchdog of its engine allows a minute. */
 const TIMEOUT_MS = 30_000;
@@ -15,7 +22,7 @@ done`;
  * A digest of the files from which a command may load weights on this machine: its inputs, environment and shared folders, the folders of
  * `--software`, and the paths below /usr that it names. It stays the same only while they do. Never rejects.
  */
-export async function stampFiles(owner: Pick<AgentOptions, 'access' | 'software'>, command: AttemptSpec): Promise<string> {
+export async function stampFiles(owner: OwnerFolders, command: AttemptSpec): Promise<string> {
   const { argv, env, bundles = [], environment, access } = command.process ?? {};
   const { hosts = [], mounts = [] } = access ?? {};
   const shared = owner.access?.folders.flatMap(({ name, path }) => (mounts.includes(name) ? path : [])) ?? [];

@@ -97,7 +97,7 @@ describe.each(['stored answers', 'the grid’s batches', 'both'])('after a finis
   ])('brings back no discarded answer if the batch of --ask-again %s', async (_what, change) => {
     const { grid, sameWeights } = await afterRun();
     await grid.run(FILES, AGAIN);
-    grid.batches[1] = change(grid.batches[1]) as Batch;
+    grid.batches[1] = change(grid.batches[1]);
     const { batch } = grid.api;
     grid.api.batch = async (id) => (id === '1' ? grid.batches[1] : batch(id));
     expect(await sameWeights()).toBe(tableOf('new'));
