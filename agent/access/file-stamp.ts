@@ -1,5 +1,6 @@
 import { spawn } from 'node:child_process';
-import { createHash } from 'node:crypto';
+import { createHash, type Hash } from 'node:crypto';
+import { once } from 'node:events';
 
 import type { AttemptSpec } from '#contract/agent/agent-link.ts';
 
@@ -13,32 +14,39 @@ interface OwnerFolders {
 
 /** A request waits for the listing, and the watchdog of its engine allows a minute. */
 const TIMEOUT_MS = 30_000;
-/** Any write or replacement gives a file another change time or inode. */
+/** Any write or replacement gives a file another change time or inode. A job has chosen the paths after `--`, which must stay in /usr. */
 const LIST = `for top; do
+  test "$top" != -- || { named=1; continue; }
+  test -z "$named" || case $(realpath -- "$top") in /usr/*) ;; *) continue ;; esac
   test ! -e "$top" || find -H "$top" -type d \\( -readable -o -prune \\) -o -printf '%p %i %s %T@ %C@\\n' || exit
 done`;
+const SYSTEM_PATH = /(?<![\w/.])\/usr\/[^\s"'`\\:;,()|&<>]+/g;
 
 /**
  * A digest of the files from which a command may load weights on this machine: its inputs, environment and shared folders, the folders of
  * `--software`, and the paths below /usr that it names. It stays the same only while they do. Never rejects.
  */
 export async function stampFiles(owner: OwnerFolders, command: AttemptSpec): Promise<string> {
-  const { argv, env, bundles = [], environment, access } = command.process ?? {};
+  const { argv = [], env = {}, bundles = [], environment, access } = command.process ?? {};
   const { hosts = [], mounts = [] } = access ?? {};
   const shared = owner.access?.folders.flatMap(({ name, path }) => (mounts.includes(name) ? path : [])) ?? [];
-  const named = JSON.stringify([argv, env]).match(/\/usr\/[^\s"'\\:;,]+/g) ?? [];
+  const named = [...argv, ...Object.values(env)].join(' ').match(SYSTEM_PATH) ?? [];
   const hash = createHash('sha256').update(JSON.stringify([environment?.archive.sha256, bundles.map(({ body }) => body.sha256)]));
-  // A child process reads the folders, because a network file system may hang.
-  const tops = [...shared, ...(owner.software ?? []), ...named];
-  const child = spawn('/bin/sh', ['-c', LIST, 'sh', ...tops], { env: {}, stdio: ['ignore', 'pipe', 'ignore'], timeout: TIMEOUT_MS });
-  child.stdout.on('data', (chunk: Buffer) => hash.update(chunk));
-  const isListed = await new Promise<boolean>((resolve) => {
-    child.on('error', () => resolve(false));
-    child.on('exit', (code) => code === 0 || resolve(false));
-    child.on('close', (code) => resolve(code === 0));
-  });
-  child.stdout.destroy();
+  const isListed = await list([...shared, ...(owner.software ?? []), '--', ...named], hash).catch(() => false);
   // Downloads and unlisted files may differ in each attempt.
   if (!isListed || hosts.length > 0) hash.update(JSON.stringify([command.job, command.fence]));
   return hash.digest('hex').slice(0, 16);
+}
+
+/** A child process reads the folders, because a network file system may hang. Returns whether it has listed all of them. */
+async function list(tops: readonly string[], hash: Hash): Promise<boolean> {
+  const child = spawn('/bin/sh', ['-c', LIST, 'sh', ...tops], { env: {}, stdio: ['ignore', 'pipe', 'ignore'], detached: true });
+  await once(child, 'spawn');
+  child.stdout.on('data', (chunk: Buffer) => hash.update(chunk));
+  try {
+    await once(child, 'close', { signal: AbortSignal.timeout(TIMEOUT_MS) });
+  } finally {
+    if (child.pid !== undefined && child.exitCode === null) process.kill(-child.pid, 'SIGKILL');
+  }
+  return child.exitCode === 0;
 }

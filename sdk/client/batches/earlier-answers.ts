@@ -57,7 +57,7 @@ export async function readEarlier(
 
   /** Returns the ids of the batch's requests, or null if it has lost some. */
   async function read(source: Batch): Promise<string[] | null> {
-    let batch = source.status === 'cancelling' ? await host.follow(() => api.batch(source.id), hasEnded) : source;
+    let batch = source;
     const ids = hasEnded(batch) ? null : await retried(host, () => readRunning(batch)).catch(nullIfNotFound);
     if (ids !== null) return ids;
     // A batch that has ended since has lost its input.
@@ -71,9 +71,11 @@ export async function readEarlier(
     if (source === 'stored') answers.addStored(stored, isUsable);
     else if (isAllKept && stored.batches.includes(source.id)) answers.collected.add(source.id);
     else if (answers.texts.size < requests.size) {
-      // Its files may have been deleted. The requests are then sent again, and any older answer may be one that it has superseded.
-      const ids = await read(source).catch(nullIfNotFound);
-      if (supersedes(source)) for (const id of ids ?? requests.keys()) superseded.add(id);
+      const batch = source.status === 'cancelling' ? await host.follow(() => api.batch(source.id), hasEnded) : source;
+      // Its files may have been deleted. Any older answer to the same prompt may then be one that it has superseded.
+      const ids = await read(batch).catch(nullIfNotFound);
+      const possible = batch.metadata?.['prompt'] === plan.metadata.prompt ? requests.keys() : [];
+      if (supersedes(batch)) for (const id of ids ?? possible) superseded.add(id);
     }
   }
   answers.dropOtherWeights();

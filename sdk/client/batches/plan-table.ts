@@ -69,6 +69,7 @@ export async function planTable(host: TableHost, packing: Packing, given: TableF
   const { kind, fingerprint, context_length: context } = model;
   const metadata = {
     table: tableOf(model),
+    prompt: digestOf(flags.prompt),
     model: model.id,
     name: name.slice(0, 200),
     card: JSON.stringify({ kind, fingerprint, context_length: context }),

@@ -106,7 +106,7 @@ export class TableAnswers {
   }
 
   /**
-   * Why the answers of one run may have different weights. Each cause is reported once.
+   * Why the answers of one run may have different weights. After a cause, it compares only later answers.
    *
    * @param current batches that count as one run, together with the others of their runs
    */

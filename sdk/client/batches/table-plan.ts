@@ -49,7 +49,7 @@ export interface TablePlan {
   readonly mixedWeights: boolean;
   readonly askAgain: boolean;
   readonly fillerOf: ReturnType<typeof rowFiller>;
-  readonly metadata: { readonly table: string; readonly model: string; readonly name: string; readonly card: string };
+  readonly metadata: Readonly<Record<'table' | 'prompt' | 'model' | 'name' | 'card', string>>;
 }
 
 /** The model of a table's batch, as its run found it. */

@@ -55,6 +55,20 @@ describe.runIf(process.platform === 'linux')('the stamp of a server’s files', 
     expect(new Set(await Promise.all([{}, ...others].map((process) => stamp(process)))).size).toBe(4);
   });
 
+  it('says nothing about a path outside /usr', async () => {
+    const { at, stamp } = await machine();
+    const process = { argv: [`/usr/..${at('other')}`] };
+    const before = await stamp(process);
+    await writeFile(at('other/weights'), 'other');
+    expect(await stamp(process)).toBe(before);
+  });
+
+  it('differs in each start if the paths cannot be listed', async () => {
+    const { stamp } = await machine();
+    const process = { argv: [`/usr/${'a'.repeat(200_000)}`] };
+    expect(await stamp(process)).not.toBe(await stamp(process));
+  });
+
   it('differs in each start of a server that may download', async () => {
     const { stamp } = await machine();
     expect(await stamp({}, ['example.org'])).not.toBe(await stamp({}, ['example.org']));

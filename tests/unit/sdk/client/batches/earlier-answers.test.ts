@@ -124,6 +124,23 @@ describe.each(['stored answers', 'the grid’s batches', 'both'])('after a finis
     expect(await sameWeights()).toBe(tableOf('old'));
   });
 
+  it('keeps the old answers while that batch is being cancelled', async () => {
+    const { grid, sameWeights } = await afterRun();
+    grid.reply = busy;
+    await grid.run(FILES, AGAIN);
+    grid.batches[1] = { ...grid.batches[1], status: 'cancelling' };
+    grid.api.batch = async () => ({ ...grid.batches[1], status: 'cancelled' });
+    expect(await sameWeights()).toBe(tableOf('old'));
+    expect(grid.batches).toHaveLength(2);
+  });
+
+  it('keeps the old answers if the lost batch had another prompt', async () => {
+    const { grid, sameWeights } = await afterRun();
+    await grid.run(FILES, { ...AGAIN, prompt: 'Translate {text}' });
+    grid.batches[1] = { ...grid.batches[1], output_file_id: 'deleted' };
+    expect(await sameWeights()).toBe(tableOf('old'));
+  });
+
   it('a trial on the first row does not protect the old answers of the others', async () => {
     const { grid, stored, sameWeights } = await afterRun();
     await grid.run(FILES, AGAIN);
