@@ -1,9 +1,13 @@
 """A call's deletion arrives only if it loses nothing that a pool would keep."""
 
+import ctypes
+import gzip
 import importlib
 import os
 import shutil
+import subprocess
 import sys
+import tempfile
 from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import Any
@@ -17,7 +21,10 @@ from test_worker_state import run as run_script
 import corpgrid
 
 pytestmark = pytest.mark.timeout(120)
-CLEANER = "import shutil\nshutil.rmtree('out', ignore_errors=True)\ndef work(): pass"
+CLEANERS = {
+    "python": "import shutil\nshutil.rmtree('out', ignore_errors=True)\ndef work(): pass",
+    "subprocess": "import os\nos.system('rm -rf out')\ndef work(): pass",
+}
 
 
 @pytest.fixture(autouse=True)
@@ -90,21 +97,24 @@ def test_a_later_call_of_a_batch_does_not_deliver_half_of_a_refused_renaming(mon
     assert ("not trusted" in str(futures[0].exception()), futures[1].result(), contents()) == (True, 0, {"a": "result"})
 
 
-@pytest.mark.parametrize("options", [{}, {"outputs": "out"}])
-def test_an_import_does_not_delete_earlier_results(grid: LocalGrid, monkeypatch: pytest.MonkeyPatch, options: dict[str, Any]) -> None:
-    write({"cleaner.py": CLEANER})
+@pytest.mark.parametrize("how", CLEANERS)
+@pytest.mark.parametrize("options", [{}, {"outputs": "out"}, {"initializer": Path("started").touch}])
+def test_an_import_does_not_delete_earlier_results(
+    grid: LocalGrid, monkeypatch: pytest.MonkeyPatch, options: dict[str, Any], how: str
+) -> None:
+    write({"cleaner.py": CLEANERS[how]})
     monkeypatch.syspath_prepend(Path.cwd())
     cleaner = importlib.import_module("cleaner")
     return_file("out/a")
     grid.own_files["cleaner.py"] = Path("cleaner.py").absolute()
     assert run(cleaner.work, **options) is None
-    assert "an import has deleted out" in str(run(lambda: __import__("cleaner").work(), **options))
-    assert contents() == {"out/a": "result"}
+    assert "an import may have deleted out" in str(run(lambda: __import__("cleaner").work(), **options))
+    assert Path("out/a").read_text() == "result"
 
 
 def test_an_initializer_does_not_delete_earlier_results() -> None:
     return_file("out/a")
-    assert "The initializer or" in str(run(int, initializer=shutil.rmtree, initargs=("out",)))
+    assert "the initializer or" in str(run(int, initializer=shutil.rmtree, initargs=("out",)))
     assert contents() == {"out/a": "result"}
 
 
@@ -140,3 +150,127 @@ def test_a_call_does_not_delete_what_a_concurrent_one_has_written(monkeypatch: p
     with corpgrid.Executor(2, **options) as executor, executor._dispatcher._lock:
         futures = [executor.submit(Path("a").write_text, "newer"), executor.submit(os.remove, "a")]
     assert (futures[0].result(), "another call" in str(futures[1].exception()), contents()) == (5, True, {"a": "newer"})
+
+
+@pytest.fixture
+def home(tmp_path_factory: pytest.TempPathFactory) -> dict[str, str]:
+    """The variables of a sandbox."""
+    return dict.fromkeys(("HOME", "TMPDIR"), str(tmp_path_factory.mktemp("home")))
+
+
+PLACES: dict[str, Callable[[], str]] = {
+    "temporary": lambda: tempfile.mkdtemp(),
+    "project cache": lambda: "node_modules",
+    "home cache": lambda: os.path.expanduser("~/.cache/tool"),
+}
+TRANSFERS: dict[str, Callable[[str], object]] = {
+    "move": lambda target: shutil.move("a", target),
+    "copy": lambda target: shutil.copyfile("a", target),
+    "conversion": lambda target: Path(target).write_bytes(gzip.compress(Path("a").read_bytes())),
+    "subprocess": lambda target: subprocess.check_call(["cp", "a", target]),
+}
+
+
+def transfer(how: str, place: str) -> None:
+    os.makedirs(folder := PLACES[place](), exist_ok=True)
+    TRANSFERS[how](f"{folder}/kept")
+
+
+@pytest.mark.parametrize(("how", "place"), [*zip(TRANSFERS, [*PLACES, "temporary"], strict=True), ("conversion", "project cache")])
+def test_a_deletion_does_not_arrive_if_the_content_may_stay_on_the_worker(home: dict[str, str], how: str, place: str) -> None:
+    return_file("a")
+    assert "kept would stay" in str(run(lambda: transfer(how, place) or Path("a").unlink(missing_ok=True), env=home))
+    assert contents() == {"a": "result"}
+
+
+def test_a_deletion_does_not_arrive_after_an_earlier_call_or_the_initializer_has_made_the_copy(home: dict[str, str]) -> None:
+    return_file("a")
+    assert "kept would stay" in str(run(os.remove, "a", env=home, initializer=transfer, initargs=("conversion", "temporary")))
+    with corpgrid.Executor(1, env=home) as executor:
+        executor.submit(transfer, "conversion", "home cache").result()
+        assert "kept would stay" in str(executor.submit(os.remove, "a").exception())
+    assert contents() == {"a": "result"}
+
+
+@pytest.mark.parametrize("how", ["move", "copy"])
+def test_a_replacement_does_not_arrive_if_the_backup_stays_on_the_worker(home: dict[str, str], how: str) -> None:
+    return_file("a")
+    assert "has replaced a, but" in str(run(lambda: transfer(how, "temporary") or Path("a").write_text("newer"), env=home))
+    assert contents() == {"a": "result"}
+
+
+def test_removed_scratch_files_and_older_caches_block_no_deletion(home: dict[str, str]) -> None:
+    def download() -> None:
+        os.mkdir("node_modules")
+        Path("node_modules/model").write_text("weights")
+        while os.stat("node_modules").st_ctime_ns <= os.stat("node_modules/model").st_ctime_ns:  # The clock of files is coarse.
+            os.utime("node_modules")
+
+    def convert() -> None:
+        with tempfile.TemporaryDirectory() as folder:
+            shutil.copy(shutil.move("a", folder), "b")
+
+    with corpgrid.Executor(1, env=home, initializer=download) as executor:
+        executor.submit(Path("a").write_text, "result").result()
+        executor.submit(convert).result()
+    assert contents() == {"b": "result"}
+
+
+def test_a_cache_blocks_no_update_of_an_output(home: dict[str, str]) -> None:
+    def count() -> None:
+        Path("a").write_text(text := str(int(Path("a").read_text()) + 1))
+        Path(tempfile.mkdtemp(), "cached").write_text(f"<{text}>")
+
+    return_file("a", "0")
+    with corpgrid.Executor(1, env=home) as executor:
+        for _ in range(3):
+            executor.submit(count).result()
+    assert contents() == {"a": "3"}
+
+
+def test_a_renaming_by_compiled_code_does_not_arrive_in_halves(monkeypatch: pytest.MonkeyPatch) -> None:
+    def hurry() -> None:
+        calls = sys.modules["corpgrid._worker.calls"]
+        finish = calls.Runner._finish
+        calls.Runner._finish = lambda self, shard, *args: finish(self, shard, *args[:-1], shard.finished + 1 < len(shard.calls))
+        calls.BATCH_SECONDS = 1000
+
+    return_file("a")
+    monkeypatch.setattr("corpgrid._batches.Batcher.take", lambda _, waiting, *__: ([waiting.popleft() for _ in range(len(waiting))], 0))
+    with corpgrid.Executor(1) as executor:
+        executor.submit(hurry).result()
+        with executor._dispatcher._lock:
+            futures = [executor.submit(lambda: os.mkdir("new") or ctypes.CDLL(None).rename(b"a", b"new/a.exe")), executor.submit(int)]
+    assert ("not trusted" in str(futures[0].exception()), contents()) == (True, {"a": "result"})
+
+
+def test_an_imports_subprocess_does_not_replace_earlier_results(grid: LocalGrid, monkeypatch: pytest.MonkeyPatch) -> None:
+    write({"cleaner.py": "import os\nos.system('test -e a && : > a')\ndef work(): pass"})
+    monkeypatch.syspath_prepend(Path.cwd())
+    cleaner = importlib.import_module("cleaner")
+    return_file("a")
+    grid.own_files["cleaner.py"] = Path("cleaner.py").absolute()
+    assert (run(cleaner.work), contents()) == (None, {"a": "result"})
+
+
+def test_a_call_may_delete_after_an_import_that_has_started_a_subprocess(grid: LocalGrid) -> None:
+    write({"cleaner.py": "import os\nos.system('true')"})
+    return_file("out/a")
+    grid.own_files["cleaner.py"] = Path("cleaner.py").absolute()
+    assert (run(lambda: __import__("cleaner") and shutil.rmtree("out")), contents()) == (None, {})
+
+
+def test_a_subprocess_that_outlasts_the_top_does_not_delete_earlier_results(tmp_path: Path) -> None:
+    script = """
+        import subprocess
+        cleaner = subprocess.Popen("cat; rm -f result", shell=True, stdin=subprocess.PIPE)
+        def release():
+            cleaner.communicate()
+        if __name__ == "__main__":
+            release()
+            with grid(1) as pool:
+                pool.submit(lambda: release() or pathlib.Path("result").write_text("text")).result()
+            with grid(1) as pool:
+                print(type(pool.submit(release).exception()).__name__, os.path.exists("result"))
+    """
+    assert run_script(tmp_path, script) == ["OutputError True"]

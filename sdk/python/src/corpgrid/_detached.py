@@ -132,6 +132,7 @@ class Collection:
                 value, raised = ending_of(record, self._options, device)
                 show_printed(record, self._console, shard)
                 self._missed.delivered(raised)
+                self._outputs.note_error(miss or raised)
                 if miss is not None:
                     raised = with_cause(miss, raised)
                 elif record.files:

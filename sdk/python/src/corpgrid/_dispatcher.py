@@ -604,6 +604,7 @@ class Dispatcher:
         self, call: Call, record: Record, result: Mapping[str, Any], error: BaseException | None, miss: GridError | None
     ) -> BaseException | None:
         assert self._session is not None
+        self._session.outputs.note_error(miss or error)
         if miss is not None:
             return with_cause(miss, error)
         if not record.files:

@@ -54,9 +54,15 @@ class Outputs:
         """Of the files and folders that a single worker has delivered, until the session takes them."""
         self.links: set[Path] = set()
         """Those that a single worker keeps. Their versions are their own, and not their targets'."""
+        self._failed_at = -1.0
         self._is_single = options.is_single
         self.returned = ReturnedFiles(options.cwd)
         self._stored = StoredNames().path_of
+
+    def note_error(self, error: BaseException | None) -> None:
+        """Of each call. One that the executor has refused may have had the only copy of a file that another call deletes."""
+        if isinstance(error, GridError):
+            self._failed_at = time.time()
 
     def deliver(
         self, payload: bytes, result: Mapping[str, Any], raised: BaseException | None, since: float = 0, sent: Set[Path] = frozenset()
@@ -68,6 +74,7 @@ class Outputs:
         try:
             self._receive(payload, result, since, sent)
         except Exception as error:
+            self._failed_at = time.time()
             if raised is None:
                 return error.with_traceback(None)
             notice(error.message if isinstance(error, GridError) else str(error))
@@ -183,6 +190,8 @@ class Outputs:
         present = hashlib.sha256(os.fsencode(os.readlink(path))).digest() if path in self.links or not path.is_file() else digest_of(path)
         if present != base and path in self.written and self.written[path] >= since:
             return "was deleted, but was also written by another call", "Give each call a file of its own."
+        if self._failed_at >= since:
+            return "was deleted, but the files of another call have not arrived, and may have the only copy", "Fix that call first."
         if self.returned.has(path):
             return None
         if name in (self._patterns or ()):

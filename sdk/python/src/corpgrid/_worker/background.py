@@ -128,6 +128,10 @@ def _running() -> Iterator[str]:
         yield from (f"The process {command!r:.200}" for pid, command in left_processes().items() if pid not in helpers)
 
 
+def is_running() -> bool:
+    return any(_running())
+
+
 def _runs_at_exit(handler: Any) -> bool:
     """A finalizer loses its key when it has run, and needs a priority."""
     return type(handler) is not multiprocessing.util.Finalize or (vars(handler)["_key"] or [None])[0] is not None

@@ -124,15 +124,14 @@ class Runner:
             finally:
                 self._folder.discard_writes()
         become_child()
-        self._settings.start(settings)
-        with self._settings.loading():
-            load_globals()
-        self._folder.discard_deletions()
+        with self._folder.loading():
+            self._settings.start(settings)
+            with self._settings.loading():
+                load_globals()
         if self._initializer:
             try:
-                with self._settings.loading():
+                with self._folder.loading(), self._settings.loading():
                     initializer, arguments = load_bytes(self._initializer)
-                self._folder.discard_imports_writes()
                 with background.noting_exit_handlers():
                     awaited(initializer(*arguments))
                 self._raise_if_caught()
@@ -220,14 +219,11 @@ class Runner:
                 self._applied = settings
             keep_bytes_of(arguments)
             while True:
-                modules, written = len(sys.modules), bool(self._folder.written)
                 # Each try gets its own arguments, because the failed one may have changed them.
-                with self._settings.loading():
+                with self._folder.loading(), self._settings.loading():
                     in_function, in_arguments = ((), ()) if inputs is None else self._results_of(inputs, files)
                     target = self._function(function, files, in_function)
                     args, kwargs = to_worker(load(arguments, files, in_arguments))
-                if modules != len(sys.modules) and not written:
-                    self._folder.discard_imports_writes()
                 try:
                     with deadline(time_limit) if time_limit else contextlib.nullcontext(), background.noting_exit_handlers():
                         forget_refusals()

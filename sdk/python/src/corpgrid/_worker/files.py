@@ -24,7 +24,7 @@ from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from typing import Any
 
 from .._errors import OutputError
-from . import background, paths
+from . import background, paths, script
 from .encode import OversizeError
 from .messages import CONTINUED, DELETED, Layout, Search, Update
 from .patterns import found_by, has_wildcard, is_cache, is_home_cache, literal_start, matches
@@ -125,7 +125,9 @@ class WorkFolder:
                 self._stand_ins.update(scan(path))
         paths.roots[:] = [(client, os.path.normpath(os.path.join(self._top, place))) for client, place in layout.roots]
         paths.translates = layout.translates
+        self._scratch = {os.environ[name] for name in ("HOME", "TMPDIR", "TEMP") if name in os.environ}
         self._home = _own_home()
+        self._scratch.update(["/dev/shm"] if self._home == "/tmp" else [])
         self._keeps_content: dict[str, bool] = {}
         """For each path that the call has opened, whether it first did so without truncating the file."""
         self.written: set[str] = set()
@@ -143,11 +145,11 @@ class WorkFolder:
         """The open files that may be outputs."""
         self._strays: list[str] = []
         self._discarded: dict[str, bytes] = {}
-        self._ignored: set[str] = set()
-        """The written files that a scan has found, and that have not arrived."""
         self._has_removed = False
         """Whether Python code has removed or renamed a sent path since the last whole scan."""
-        self._is_updating = False
+        self._is_updating = self._is_loading = False
+        self._before_import: dict[str, Version] | None = None
+        """All files, from the first write or subprocess of an import until the program goes on."""
         self._known = self._scan_all()
         self.discard_writes()
         self._own = (
@@ -166,6 +168,8 @@ class WorkFolder:
         """At the start of a process, and after the top of the script: the client has its own version of what that has written."""
         os.chdir(self._cwd)
         self._flush()
+        self._start_may_delete = background.is_running()
+        """Whether a deletion may be that of the top, the initializer or an import. Each new worker would repeat it."""
         before, self._known = self._known, self._scan_all()
         self._discard([path for path, version in self._known.items() if before.get(path) != version])
         self._continued = {path: self._known[path][1] for path in descriptors_of(self.written & self._known.keys(), only_writing=True)}
@@ -173,8 +177,11 @@ class WorkFolder:
         self._exclusive.clear()
         self._private.clear()
         self._sent = set(self._known)
-        self._start_has_removed = False
-        """Whether the initializer or an import in a call has removed a sent path. Each new worker would do that again."""
+        self._before_import = None
+        self._shared = self._scan_with_scratch()
+        """The files that the client has sent or received, or has made with its own run of the top and of imports."""
+        self._ctimes: dict[str, int] = {}
+        """Of the outputs that count as sent. No older file can be a copy of one."""
         self._modes = {folder: mode_of(folder) for folder in self._folders_of(self._sent)}
         """Of the sent folders, and zero for one whose mode the call has set."""
         self._digests: dict[str, bytes] = {}
@@ -193,20 +200,31 @@ class WorkFolder:
                 folders.add(path)
         return folders
 
-    def discard_imports_writes(self) -> None:
-        for path in self.written:
-            self._known.update(scan(path))
-        self._discard(list(self.written))
-        self.discard_deletions()
-        self.written.clear()
-        self._exclusive.clear()
-        self._private.clear()
+    @contextlib.contextmanager
+    def loading(self) -> Iterator[None]:
+        """Discards the changes of imports, which the client has run too. Those of the initializer and of earlier calls stay outputs."""
+        modules, exclusive, self._is_loading = len(sys.modules), len(self._exclusive), True
+        try:
+            yield
+        finally:
+            before, self._before_import, self._is_loading = self._before_import, None, False
+            if modules != len(sys.modules):
+                del self._exclusive[exclusive:]
+                self._discard_since(before)
 
-    def discard_deletions(self) -> None:
-        """After imports, which the client has run too."""
-        for path in self._gone():
+    def _discard_since(self, before: dict[str, Version] | None) -> None:
+        """Without `before`, only compiled code can have made a change."""
+        is_running = before is not None and background.is_running()
+        if before is not None:
+            changed = {path: version for path, version in self._scan_with_scratch().items() if version != before.get(path)}
+            own = {path: version for path, version in changed.items() if before.get(path) in (None, self._shared.get(path))}
+            for known in (self._shared, self._known):
+                known.update(own)
+            self._discard([*own])
+            self._private -= own.keys()
+        for path in () if self._start_may_delete else self._gone():
             self._forget(path.removesuffix(os.sep), self._name_of(path))
-        self._start_has_removed = False
+        self._start_may_delete |= is_running
 
     def _discard(self, files: list[str]) -> None:
         """A file that was used before it was written stands for the client's only if that has the same content. A log is not compared."""
@@ -229,7 +247,8 @@ class WorkFolder:
     def keep_files(self) -> None:
         """After the initializer, whose files all calls need. Those outside the working directory are downloads, and no results."""
         self._private.clear()
-        self._start_has_removed = bool(self._gone())
+        self._start_may_delete |= background.is_running() or bool(self._gone())
+        self._before_import = None
         self._sent.update(now := self._scan_all())
         self._known.update({path: version for path, version in now.items() if not path.startswith(os.path.join(self._cwd, ""))})
 
@@ -266,6 +285,7 @@ class WorkFolder:
                 make_stand_in(path, size, modified)
                 self._stand_ins.update(scan(path))
             self._known.update(scan(path))
+            self._shared.update(scan(path) if not stat.S_ISDIR(mode) else ())
             self._keep({path + os.sep if stat.S_ISDIR(mode) else path})
         self._is_updating = False
 
@@ -279,6 +299,7 @@ class WorkFolder:
             return
         if event in _NEW_PATHS or event in _CHANGES:
             with contextlib.suppress(OSError, TypeError):
+                self._note_change(os.fsdecode(args[0]))
                 if event in _CHANGES and is_own_caller("os", "pathlib", "corpgrid") and not os.path.lexists(args[0]):
                     self._note_missing(os.fsdecode(args[0]))
                 if (
@@ -291,14 +312,17 @@ class WorkFolder:
                 if event == "os.chmod" and is_own_caller("os", "pathlib", "corpgrid") and os.path.isdir(args[0]):
                     self._modes[os.path.abspath(os.fsdecode(args[0]))] = 0
                 if event in _CHANGES and event != "os.chmod":
-                    self._note_removal(os.path.abspath(os.fsdecode(args[0])))
+                    self._has_removed |= (path := os.path.abspath(os.fsdecode(args[0]))) in self._sent or path in self._modes
                 self._note_write(os.fsdecode(args[_NEW_PATHS.get(event, 0)]), is_new=event in _NEW_PATHS)
         elif event in background.STARTS:
             background.has_started = True
+            self._note_change()
         elif event == "open":
             with contextlib.suppress(OSError, TypeError):  # A descriptor has no path.
                 given = os.fsdecode(args[0])
                 path = os.path.abspath(given)
+                if args[2] & _WRITES:
+                    self._note_change(path)
                 if args[2] & _WRITES and self._is_private(path) and is_own_caller(*_STANDARD) and not os.access(path, os.F_OK):
                     self._private.add(path)
                 if path.startswith(self._own) or path.endswith(".pyc") or args[2] & getattr(os, "O_DIRECTORY", 0):
@@ -317,10 +341,15 @@ class WorkFolder:
                 if keeps and path not in self._known and not is_source and not os.access(path, os.F_OK):
                     self._note_missing(given, is_check=not args[2] & _WRITES)
 
-    def _note_removal(self, path: str) -> None:
-        if path in self._sent or path in self._modes:
-            self._has_removed = True
-            self._start_has_removed |= _is_importing()
+    def _note_change(self, path: str = "") -> None:
+        """Before a write or a subprocess, and after a call. It tells the changes of imports from those of the program."""
+        if "__pycache__" in path or (self._is_loading or _is_importing()) == (self._before_import is not None):
+            return
+        if self._before_import is None:
+            self._before_import = self._scan_with_scratch()
+        else:
+            self._start_may_delete |= not self._before_import.keys().isdisjoint(self._gone())
+            self._before_import = None
 
     def _open_stand_in(self, path: str, flags: int) -> None:
         if flags & os.O_TRUNC and sys.platform != "win32":
@@ -367,6 +396,7 @@ class WorkFolder:
         them instead, except links that `outputs` might follow. Its scans grow with each output, so if it `is_hurried`, it looks only at
         what Python code has written.
         """
+        self._note_change()
         self._flush()
         starts: dict[str, str] = {}
         is_hurried = is_hurried and not self._has_removed  # Both halves of a renaming arrive together, or neither does.
@@ -393,10 +423,10 @@ class WorkFolder:
             }
             self._exclusive += [glob.escape(self._name_of(path)) for path in unread.values()]
             found -= unread.keys()
-        self._ignored.update(changed)
-        self._ignored -= found
         scanned = "" if self.patterns is None else tuple(starts)
-        deleted, refusal = self._take_deleted(self._gone(now, scanned), found) if is_whole else ({}, None)
+        gone = self._gone(now, scanned) if is_whole else []
+        refusal = self._refusal_of([*filter(self._is_delivered_deletion, gone)], found)
+        deleted = self._take_deleted(gone) if is_whole else {}
         folders = {path for path in changed if path.endswith(os.sep) and self._is_output_folder(path)}
         details = self._details_of({path: changed[path] for path in found | folders})
         modes = self._take_modes() if is_whole else {}
@@ -410,6 +440,7 @@ class WorkFolder:
         kept = next(filter(None, map(paths.worker_path_in, contents.values())), None)
         if keeps and is_small and not kept and not refusal:
             self._keep({path for path in found | folders if self.patterns is None or not stat.S_ISLNK(changed[path][2])})
+            self._ctimes.update((path, os.lstat(path).st_ctime_ns) for path in found)
         # What is still written to a removed file would be lost.
         for path in (removed := remove_unless_open(found - self._sent - background.held_open(found))):
             del self._known[path]
@@ -423,6 +454,7 @@ class WorkFolder:
             raise OutputError("OUTPUT_REFUSED", message, fix="Pass and store relative paths.")
         if refusal:
             raise refusal
+        self._shared.update((path, changed[path]) for path in found)
         bases = deleted | {name: digest for name, digest in self._digests.items() if name in contents}
         self._digests.update((name, hashlib.sha256(contents[name]).digest()) for name in map(self._name_of, found - removed))
         contents |= dict.fromkeys([*deleted, *modes, *(f"{self._name_of(path)}/" for path in folders)], b"")
@@ -433,40 +465,69 @@ class WorkFolder:
         missing = self._sent.difference(found).union(folder + os.sep for folder in self._modes)
         return [path for path in missing if path.startswith(starts) and not mode_of(path)]
 
-    def _take_deleted(self, gone: list[str], outputs: set[str]) -> tuple[dict[str, bytes], OutputError | None]:
-        """The deletions that are outputs, by name and with the earlier hashes, and the reason why they must not arrive."""
-        deleted, versions = {}, set[Version | None]()
+    def _is_delivered_deletion(self, path: str) -> bool:
+        name = self._name_of(path)
+        if self.patterns is not None:
+            return any(matches(pattern, name) for pattern in self.patterns)
+        return not (os.path.isabs(name) or name.startswith("../") or self._is_cache(path))
+
+    def _take_deleted(self, gone: list[str]) -> dict[str, bytes]:
+        """The deletions that are outputs, by name and with the earlier hashes."""
+        deleted = {}
         for path in gone:
             name = self._name_of(path)
-            if self.patterns is None and (os.path.isabs(name) or name.startswith("../")):
-                self._strays += [] if self._is_cache(path) else [name]
-            elif not self._is_cache(path) if self.patterns is None else any(matches(pattern, name) for pattern in self.patterns):
+            if self._is_delivered_deletion(path):
                 deleted[f"{name}/" if path.endswith(os.sep) else name] = self._digests.get(name, b"")
-                versions.add(self._known.get(path))
+            elif self.patterns is None and not self._is_cache(path):
+                self._strays.append(name)
             self._forget(path.removesuffix(os.sep), name)
-        refusal = self._refusal_of(min(deleted), versions, outputs) if deleted else None
-        self._has_removed = self._start_has_removed = False
-        return deleted, refusal
+        self._has_removed = self._start_may_delete = False
+        return deleted
 
-    def _refusal_of(self, deleted: str, versions: set[Version | None], outputs: set[str]) -> OutputError | None:
-        """A file that stays here may be the only copy of a deleted one. Without `outputs`, only a moved one counts, as in a cache."""
-        if self._start_has_removed:
-            message = f"The initializer or an import has deleted {deleted}, and each new worker would do that again."
-            return OutputError("OUTPUT_REFUSED", message, fix="Delete it in the program.")
-        for path, version in self._scan_all().items():
-            stays = path not in outputs and (path in self._ignored or self._known.get(path) != version)
-            if stays and version != FOLDER and (self.patterns is not None or version in versions):
-                message = f"The call has deleted {deleted}, but {self._name_of(path)} would stay on its worker, and may be the only copy."
-                return OutputError("OUTPUT_REFUSED", message, fix="Add that file to outputs=, or remove it in the call.")
+    def _refusal_of(self, deleted: list[str], outputs: set[str]) -> OutputError | None:
+        """A file that stays here may hold, in any format, the content of an older one that was deleted.
+
+        Second runs replace files and write caches, so only an exact copy counts for a replaced file.
+        """
+        if deleted and self._start_may_delete:
+            message = f"The script's top, the initializer or an import may have deleted {self._name_of(min(deleted))} on a worker."
+            return OutputError("OUTPUT_REFUSED", message, fix="Each new worker would repeat that, so delete it in the program.")
+        lost = [path for path in deleted if self._known.get(path, FOLDER)[1]]
+        oldest = min(lost, key=lambda path: (self._ctimes.get(path, 0), path), default=None)
+        replaced = [path for path in outputs & self._sent if self._may_have_copied(path)]
+        for path, version in self._left_behind(outputs) if lost or replaced else ():
+            status = os.lstat(path)
+            copied = (each for each in replaced if self._known[each][1] == version[1] and self._is_copy(path, version, each))
+            is_newer = oldest and max(status.st_ctime_ns, status.st_mtime_ns) >= self._ctimes.get(oldest, 0)
+            if source := oldest if is_newer else next(copied, None):
+                action = f"{'deleted' if is_newer else 'replaced'} {self._name_of(source)}"
+                message = f"The call has {action}, but {self._name_of(path)} would stay on its worker, and may be the only copy."
+                fix = "Remove that file in the call, or write it to a path that arrives. Or leave the deletion to the program."
+                return OutputError("OUTPUT_REFUSED", message, fix=fix)
         return None
+
+    def _may_have_copied(self, path: str) -> bool:
+        """The earlier content of a replaced file."""
+        is_used = self._keeps_content.get(path, True) and path not in self._appended
+        return path in self._known and (is_used or self._has_removed or background.has_started)
+
+    def _is_copy(self, path: str, version: Version, source: str) -> bool:
+        is_newer = os.lstat(path).st_ctime_ns > self._ctimes.get(source, 0)
+        return version == self._known[source] or (is_newer and digest_of(path) == self._digests.get(self._name_of(source)))
+
+    def _left_behind(self, outputs: set[str]) -> Iterator[tuple[str, Version]]:
+        """The data that calls and the initializer have written, and that does not arrive."""
+        for path, version in self._scan_with_scratch().items():
+            is_internal = path == os.getenv(script.FILE_VARIABLE) or path.startswith("/dev/shm/sem.")
+            if version[1] and stat.S_ISREG(version[2]) and not is_internal and version != self._shared.get(path) and path not in outputs:
+                yield path, version
 
     def _forget(self, path: str, name: str) -> None:
         """A stand-in stays known, because a call may have moved it."""
-        for known in (self._known, self._modes):
+        for known in (self._known, self._modes, self._ctimes):
             known.pop(path, None)
         self._known.pop(path + os.sep, None)
         self._digests.pop(name, None)
-        self._ignored.discard(path)
         self._sent -= {path, path + os.sep}
 
     def _is_in_sent_folder(self, path: str) -> bool:
@@ -557,6 +618,9 @@ class WorkFolder:
                 if not entry.name.startswith(".") and not entry.is_symlink() and entry.path not in mount_points:
                     found.update(scan(entry.path))
         return found
+
+    def _scan_with_scratch(self) -> dict[str, Version]:
+        return dict(each for folder in {*self._folders, *self._scratch} for each in scan(folder))
 
     def _name_of(self, path: str) -> str:
         """Relative to the working directory, unless it is an absolute path that stands for none of the client's folders."""
