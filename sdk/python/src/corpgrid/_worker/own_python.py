@@ -2,9 +2,12 @@
 
 import contextlib
 import os
+import re
+import shlex
 import shutil
 import site
 import sys
+from collections.abc import Iterator
 from pathlib import Path
 
 from .startup import sitecustomize
@@ -16,10 +19,28 @@ for each in {installed!r}:
     site.addsitedir(each)
 _corpgrid_notes.Notes({notes!r}).install()
 """
+_COMMAND = """#!/bin/sh
+'''exec' {line} "$@"
+' '''
+__import__("runpy").run_path({script!r}, run_name="__main__")
+"""
+"""A shell and Python both run it."""
+
+
+def _python_commands(folder: Path) -> Iterator[Path]:
+    """Those on PATH that name the folder's Python in their first line, or in the second if pip or uv has found its path too long."""
+    start = re.compile(rb"#!(%b/|/bin/sh\n'''exec' .*/'?)python[\d.t]*[\s\"']" % re.escape(os.fsencode(folder)))
+    for file in folder.iterdir():
+        with contextlib.suppress(OSError), file.open("rb") as opened:
+            if start.match(opened.read(1024)) and shutil.which(file.name) == str(file):
+                yield file
 
 
 def use_own_python(top: str, notes: str) -> None:
-    """Makes `sys.executable` and `python` those of a virtual environment that stands for the present one. Windows would need copies."""
+    """Makes `sys.executable`, `python` and the packages' commands those of a virtual environment that stands for the present one.
+
+    Windows would need copies.
+    """
     if os.name != "posix":
         return
     folder, python = Path(top, ".packages", ".python"), Path(sys.executable)
@@ -40,5 +61,9 @@ def use_own_python(top: str, notes: str) -> None:
         with contextlib.suppress(FileExistsError):
             link.symlink_to(target)
     sys.executable = str(folder / "bin" / python.name)
+    for script in _python_commands(python.parent) if commands else ():
+        command = folder / "commands" / script.name
+        command.write_text(_COMMAND.format(line=shlex.join([sys.executable, str(script)]), script=str(script)), encoding="utf-8")
+        command.chmod(0o755)
     if commands:
         os.environ["PATH"] = f"{folder / 'commands'}{os.pathsep}{os.environ.get('PATH', os.defpath)}"
