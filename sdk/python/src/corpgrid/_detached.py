@@ -14,14 +14,15 @@ from ._batches import Call, shard_of
 from ._connection import Connection
 from ._console import Console, printable
 from ._decode import malformed
-from ._errors import ConflictError, GridError, NotFoundError, ResultError
+from ._errors import ConflictError, GridError, NotFoundError, NotReproducibleError, ResultError
 from ._failures import Failure
 from ._files.missed import MissedFiles, with_cause
 from ._files.outputs import Outputs
 from ._files.record import Origin
 from ._open_job import OpenJob
 from ._options import Options
-from ._outcomes import ending_of, read_records, show_printed
+from ._outcomes import ONE_WORKER_FIX, ending_of, read_records, show_printed
+from ._worker.messages import Outcome, Turn
 
 _MARK = "DETACHED_CALLS"
 _FORMAT = 1
@@ -48,10 +49,10 @@ def _find(connection: Connection, name: str) -> tuple[dict[str, Any], dict[str, 
     return None
 
 
-def start(connection: Connection, spec: Mapping[str, Any], name: str, calls: list[Call]) -> None:
+def start(connection: Connection, spec: Mapping[str, Any], name: str, calls: list[Call], is_single: bool) -> None:
     """Does nothing if the grid has these calls under this name, so that a script can be run again to get its results."""
     size = max(1, math.ceil(len(calls) / _MAX_SHARDS))
-    shards = [shard_of(calls[at : at + size], is_whole=True) for at in range(0, len(calls), size)]
+    shards = [shard_of(calls[at : at + size], True, Turn(at // size) if is_single else None) for at in range(0, len(calls), size)]
     # A script that is run again may write its files again, so their times do not count.
     bundles = spec["bundles"][1:] if "fileTimes" in spec else spec["bundles"]
     digest = hashlib.sha256(json.dumps([bundles, spec.get("env"), spec.get("environment")], sort_keys=True).encode())
@@ -122,9 +123,12 @@ class Collection:
                 continue
             try:
                 _, records = read_records(self._job.output(result), count)
+                if records[0].outcome == Outcome.REPLACED:
+                    message = "The only worker of the map was lost or has ended, and a new one lacks the state of the earlier calls."
+                    raise NotReproducibleError("NOT_SENT", message, fix=f"Detach the calls again under another name. {ONE_WORKER_FIX}")
                 if len(records) < count:
                     raise malformed("its records do not match the calls")
-            except ResultError as error:
+            except (ResultError, NotReproducibleError) as error:
                 yield from [(None, error)] * count
                 continue
             misses = self._missed.check(result, records, self._sent_at)

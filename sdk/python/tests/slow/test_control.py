@@ -150,3 +150,12 @@ def test_a_single_worker_keeps_its_state_through_a_crash_and_changed_files(
         assert type(executor.submit(os._exit, 7).exception()) is corpgrid.WorkerError
         assert "cannot be repeated" in str(executor.submit(count).exception())
         assert executor.submit(count, "cat out/new/all").result() == (1, "firstsecondthird")
+
+
+def test_the_only_worker_of_a_detached_map_keeps_its_state() -> None:
+    def count(_: int) -> int:
+        vars(sys)["count"] = vars(sys).get("count", 0) + 1
+        return int(vars(sys)["count"])
+
+    with corpgrid.Executor(1, **SMALL) as executor:
+        assert list(executor.map(count, range(100), detach=str(uuid.uuid4()))) == [*range(1, 101)]
