@@ -61,10 +61,10 @@ def version_of(status: os.stat_result) -> Version:
 
 
 def current_version(path: Path, links: Container[Path] = ()) -> InodeVersion | None:
-    """Zeros for a folder, and None if nothing is there. It does not follow the `links`."""
+    """A folder has only its time of birth and its inode. None if nothing is there. It does not follow the `links`."""
     try:
         status = os.stat(path, follow_symlinks=path not in links)
-        return ((0, 0, 0), 0) if stat.S_ISDIR(status.st_mode) else (version_of(status), status.st_ino)
+        return (0, 0, birth_time(path)) if stat.S_ISDIR(status.st_mode) else version_of(status), status.st_ino
     except OSError:
         return None
 

@@ -1,7 +1,7 @@
 """Keeps the files of a single worker equal to the client's, so that a changed file does not cost that worker its state."""
 
 import os
-from collections.abc import Collection
+from collections.abc import Set
 from pathlib import Path
 
 from .._connection import Connection
@@ -18,13 +18,14 @@ def _may_send(inputs: Inputs, file: Path, size: int) -> bool:
 
 
 def upload_updates(
-    connection: Connection, inputs: Inputs, changed: Collection[Path], edited: Collection[Path], named: Collection[Path]
+    connection: Connection, inputs: Inputs, changed: Set[Path], edited: Set[Path], named: Set[Path], emptied: Set[Path]
 ) -> tuple[list[Update], list[Reference]]:
     """A file that is not `named` may become a stand-in."""
     updates: list[Update] = []
     contents: dict[str, Path] = {}
     for path in sorted(changed):
         name = Path(os.path.relpath(path, inputs.origin.project)).as_posix()
+        updates += [Update(name)] if path in emptied else []
         if not path.exists():
             updates.append(Update(name))
             continue
