@@ -4,6 +4,7 @@ import importlib.metadata
 import multiprocessing
 import os
 import pkgutil
+import shutil
 import subprocess
 import sys
 import warnings
@@ -41,6 +42,7 @@ def grid(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[None]:
     def describe(*_: object, wanted: frozenset[str], defers: bool, **__: object) -> Environment:
         can_send = {"private": False} | ({} if "public" in wanted else {"public": True})
         files = {f".packages/{name}.py": b"" for name in wanted} | {".packages/library.py": LIBRARY.encode()}
+        files[".packages/dependent.py"] = b"import private"
         files[".packages/sitecustomize.py"] = b"import sys; sys.is_customized = True"
         for name in ("private", "public"):
             files[f".packages/.unsent/{name}-1.dist-info/METADATA"] = f"name: {name}\nversion: 1\n".encode()
@@ -175,6 +177,35 @@ def test_a_started_python_runs_its_own_sitecustomize() -> None:
 
 def test_a_single_worker_gets_its_packages_at_once_and_names_one_that_comes_too_late() -> None:
     with corpgrid.Executor(1) as executor:
-        executor.submit(print, "not repeatable").result()
+        executor.submit(Path("not repeatable").touch).result()
         assert executor.submit(os.getenv, "DEFERS").result() == "False"
         assert "without the module public" in str(executor.submit(in_library, "public").exception())
+
+
+class Loaded:
+    """Runs code when it is unpickled."""
+
+    def __init__(self, code: str) -> None:
+        self.code = code
+
+    def __reduce__(self) -> tuple[object, ...]:
+        return exec, (self.code, {})
+
+
+@pytest.mark.parametrize("name", ["private", "dependent"])
+def test_going_on_without_a_package_during_unpickling_raises(name: str) -> None:
+    with corpgrid.Executor(2) as executor:
+        assert type(executor.submit(str, Loaded(f"import {name}")).exception()) is ModuleNotFoundError
+        assert executor.submit(abs, -1).result() == 1
+        assert "without the module private" in str(executor.submit(str, Loaded(FALLBACK.format(name))).exception())
+
+
+def test_a_packages_command_with_its_own_path_has_the_sent_packages() -> None:
+    def start(*python: str) -> bytes:
+        Path("test_import.py").write_text("def test(): import library")
+        command = [*python, str(shutil.which("pytest")), "-q", "-p", "no:cacheprovider"]
+        return subprocess.run(command, env={**os.environ, "PYTHONPATH": "src"}, capture_output=True, check=False).stdout
+
+    with corpgrid.Executor(2, env={"PATH": f"{os.path.dirname(sys.executable)}:{os.defpath}"}, outputs=[]) as executor:
+        assert b"1 passed" in executor.submit(start).result()
+        assert b"1 passed" in executor.submit(start, "python").result()

@@ -22,6 +22,7 @@ from local_grid import LocalGrid
 from test_worker_state import run
 
 import corpgrid
+from corpgrid._open_job import OpenJob
 
 pytestmark = [pytest.mark.timeout(120), pytest.mark.filterwarnings("error::UserWarning")]
 
@@ -154,7 +155,7 @@ def test_a_lost_worker_gets_its_state_back_before_a_call_runs(grid: LocalGrid) -
 
 @pytest.mark.parametrize(
     ("earlier", "reason"),
-    [((print, "once"), "cannot be repeated"), ((Path("a").touch,), "cannot be repeated"), ((os.getpid,), "other results")],
+    [((Path("a").touch,), "cannot be repeated"), ((os.getpid,), "other results")],
 )
 def test_all_unfinished_calls_raise_if_the_state_cannot_be_restored(grid: LocalGrid, earlier: Any, reason: str) -> None:
     with corpgrid.Executor(1) as executor:
@@ -346,7 +347,7 @@ def test_the_program_and_its_calls_append_to_one_log_in_turn() -> None:
 def test_a_call_finds_the_project_after_one_that_cannot_be_repeated() -> None:
     Path("first").write_text("first")
     with corpgrid.Executor(1) as executor:
-        executor.submit(count, print, "once").result()
+        executor.submit(count, Path("first").write_text, "first").result()
         Path("later").write_text("later")
         assert executor.submit(count, contents, ".").result() == (2, {"first": "first", "later": "later"})
         Path("later").rename("db.yaml")
@@ -389,7 +390,7 @@ def test_only_a_small_project_is_sent_before_a_miss(monkeypatch: pytest.MonkeyPa
     for name in "ab":
         Path(name).write_text("text")
     with corpgrid.Executor(1) as executor:
-        executor.submit(print, "once").result()
+        executor.submit(Path("written").touch).result()
         assert ("found no a" in str(executor.submit(Path("a").read_text).exception())) == bool(excess)
 
 
@@ -484,3 +485,49 @@ def test_a_link_that_a_call_has_made_stays_until_a_call_or_the_program_changes_i
         os.remove("latest")
         assert executor.submit(step, 3).result() is None
     assert os.readlink("latest") == "3"
+
+
+def test_a_call_that_has_printed_is_repeated_without_its_text(monkeypatch: pytest.MonkeyPatch, capfd: pytest.CaptureFixture[str]) -> None:
+    monkeypatch.setattr("corpgrid._files.inputs._SMALL_FILES", 0)
+    Path("data").write_text("text")
+    with corpgrid.Executor(1) as executor:
+        executor.submit(count, lambda: print("python") or os.system("echo shell")).result()
+        assert executor.submit(count, Path("data").read_text).result() == (2, "text")
+        executor.submit(print, "later").result()
+    assert "".join(capfd.readouterr()).split() == ["python", "shell", "later"]
+
+
+def test_a_folder_that_the_program_makes_anew_loses_the_files_that_have_not_arrived() -> None:
+    def step(name: str) -> list[str]:
+        Path("work", name).touch()
+        return sorted(os.listdir("work"))
+
+    Path("work").mkdir()
+    with corpgrid.Executor(1, outputs="work/*.csv") as executor:
+        assert [executor.submit(step, name).result() for name in ("a.log", "b.csv")] == [["a.log"], ["a.log", "b.csv"]]
+        shutil.rmtree("work")
+        Path("work").mkdir()
+        assert executor.submit(count, step, "c.log").result() == (1, ["c.log"])
+        assert executor.submit(count, step, "d.csv").result() == (2, ["c.log", "d.csv"])
+
+
+@pytest.mark.parametrize("is_lost", [False, True])
+def test_the_state_of_a_detached_map_does_not_start_again(grid: LocalGrid, monkeypatch: pytest.MonkeyPatch, is_lost: bool) -> None:
+    def find(*_: object) -> Any:
+        for name, job in grid._jobs.items():
+            return {"id": name, "submittedAt": 0}, {"env": job["spec"]["env"], "command": job["spec"]["run"]}, True
+        return None
+
+    def lose(output: bytes) -> bytes:
+        if is_lost and len(next(iter(grid._jobs.values()))["results"]) == 1:
+            grid.replace_workers()
+        return output
+
+    monkeypatch.setattr("corpgrid._detached._find", find)
+    monkeypatch.setattr(OpenJob, "detach", OpenJob.close)
+    grid.forge = lose
+    with corpgrid.Executor(1) as executor:
+        executor.map(count, [int] * 3, detach="map")
+        *first, last = executor.collect("map", return_exceptions=True)
+    assert first == [(1, 0), (2, 0)]
+    assert "lacks the state" in last.message if is_lost else last == (3, 0)

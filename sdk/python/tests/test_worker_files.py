@@ -125,8 +125,8 @@ def test_a_miss_that_cannot_be_repaired_raises_with_the_fix() -> None:
 def test_a_miss_does_not_start_the_state_of_a_single_worker_again(monkeypatch: pytest.MonkeyPatch) -> None:
     def count(name: str, how: str = "") -> tuple[int, str]:
         vars(sys)["count"] = vars(sys).get("count", 0) + 1
-        if how == "prints":
-            print("once")
+        if how == "writes":
+            Path("written").touch()
         return vars(sys)["count"], os.urandom(8).hex() if how == "is random" else read_or_default(name)
 
     def third(workers: int, how: str = "", **options: Any) -> Any:
@@ -137,12 +137,12 @@ def test_a_miss_does_not_start_the_state_of_a_single_worker_again(monkeypatch: p
             return future.exception() or future.result()
 
     write({"a": "text"})
-    assert third(1, "prints") == (3, "text")
+    assert third(1, "writes") == (3, "text")
     monkeypatch.setattr("corpgrid._files.inputs._SMALL_BYTES", 1)
     assert third(1) == (3, "text")
-    assert 'files=["a"]' in third(1, "prints").fix
+    assert 'files=["a"]' in third(1, "writes").fix
     assert "gave other results" in third(1, "is random").message
-    assert third(1, "prints", files="a") == (3, "text")
+    assert third(1, "writes", files="a") == (3, "text")
     assert third(2) == (1, "text")
 
 

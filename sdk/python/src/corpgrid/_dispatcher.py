@@ -543,7 +543,7 @@ class Dispatcher:
             for call, record, (_, error, _), miss, repeats in zip(batch, records, endings, misses, again, strict=False):
                 has_spoiled = self._is_outdated and (miss or type(error) is NotReproducibleError)
                 if self._earlier and not (repeats or is_discarded or has_spoiled or record.outcome in FAILED_STARTS):
-                    self._earlier.served(call, record, printed or not may_repeat)
+                    self._earlier.served(call, record, not may_repeat)
             if not self._hold(job, result["shard"], ending, device, misses):
                 continue
             if isinstance(ending, Failure):

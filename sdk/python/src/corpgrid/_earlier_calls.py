@@ -41,7 +41,8 @@ class EarlierCalls:
         has_effects = has_other_effects or record.files or call.control.keeps or call.inputs
         self.is_complete &= not has_effects and self._seconds <= _MAX_SECONDS and self._bytes <= _MAX_BYTES
         if self.is_complete:
-            self._served.append((dataclasses.replace(call, receiver=_NOBODY, repeats=0), record.payload))
+            quiet = call.control._replace(is_quiet=True)
+            self._served.append((dataclasses.replace(call, receiver=_NOBODY, repeats=0, control=quiet), record.payload))
         else:
             self._served.clear()
         if self._expected and self._expected.pop(call, None) != record.payload:

@@ -11,6 +11,7 @@ from .processes import WORKER_VARIABLE
 from .startup import sitecustomize
 
 _NOTES = os.path.join(".packages", ".failed-imports")
+_IMPORTERS = ("importlib", "_frozen_importlib", "cloudpickle")
 
 
 class AbsentModules(sitecustomize.Notes):
@@ -34,23 +35,28 @@ class AbsentModules(sitecustomize.Notes):
         if not (absent := self._reasons.keys() & sitecustomize.names_of(name)):
             return
         frame: types.FrameType | None = sys._getframe(1)
-        while frame and str(frame.f_globals.get("__name__")).split(".")[0] in ("importlib", "_frozen_importlib"):
+        while frame and str(frame.f_globals.get("__name__")).split(".")[0] in _IMPORTERS:
             frame = frame.f_back
         if frame and frame.f_globals.get("__package__") == __package__:
             return
         if os.environ.get(WORKER_VARIABLE) != str(os.getpid()):
             super().find_spec(name)
-        self._in_call |= absent
+        outermost = ""
         while frame:
-            if frame.f_code.co_name == "<module>" and frame.f_globals.get("__package__") != __package__:
-                self._at_import.setdefault(str(frame.f_globals.get("__name__")), set()).update(absent)
+            if frame.f_globals.get("__package__") != __package__ and (module := str(frame.f_globals.get("__name__"))) != "runpy":
+                outermost = module
+                if frame.f_code.co_name == "<module>":
+                    self._at_import.setdefault(module, set()).update(absent)
             frame = frame.f_back
+        # If the worker itself imports, only a module can catch the error.
+        if outermost.split(".")[0] not in _IMPORTERS:
+            self._in_call |= absent
 
     def iter_modules(self, prefix: str) -> Iterator[tuple[str, bool]]:
         """For `pkgutil`, with which libraries look for plugins by their names."""
         return ((prefix + name, True) for name in self._reasons if "." not in name)
 
-    def start_call(self) -> None:
+    def forget_call(self) -> None:
         """Forgets the imports whose errors have reached the worker."""
         self._in_call.clear()
 

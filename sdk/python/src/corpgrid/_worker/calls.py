@@ -149,11 +149,13 @@ class Runner:
                     raise script_state.Outdated
                 mark(item)
                 waits = count_waits() if self._calls else None
-                outcome, payload = self._failed_start or self._call(shard, *call)
+                with self._output.discarded() if call[3].is_quiet else contextlib.nullcontext():
+                    outcome, payload = self._failed_start or self._call(shard, *call)
             except script_state.Outdated:
                 # Where a process cannot be forked, a restart would lose the finished calls.
                 return item > 0 and not shard.is_whole and sys.platform == "win32"
             has_waited = waits != count_waits()
+            self._absent.forget_call()
             shard.has_history |= item == 0 and self._calls > 0
             self._calls += 1
             script_state.is_new = False
@@ -203,7 +205,7 @@ class Runner:
     def _call(
         self, shard: Shard, function: Pickled, arguments: Pickled, settings: Pickled, control: Control, inputs: Inputs | None
     ) -> Ending:
-        retries, time_limit, keeps, _ = control
+        retries, time_limit, keeps = control.retries, control.time_limit, control.keeps
         files = shard.files
         try:
             if settings != self._applied:
@@ -227,7 +229,6 @@ class Runner:
                 try:
                     with deadline(time_limit) if time_limit else contextlib.nullcontext(), background.noting_exit_handlers():
                         forget_refusals()
-                        self._absent.start_call()
                         value = awaited(target(*args, **kwargs))
                         self._raise_if_caught()
                     break
@@ -237,6 +238,7 @@ class Runner:
                         self._raise_if_caught()
                     if (retries := retries - 1) < 0:
                         raise
+                    self._absent.forget_call()
                     print(f"corpgrid: a call raised {type(error).__name__}, and is tried again", file=sys.stderr)
             del args, kwargs, in_function, in_arguments
             background.finish()

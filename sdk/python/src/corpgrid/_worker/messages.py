@@ -92,6 +92,8 @@ class Control(NamedTuple):
     keeps: bool = False
     """A large result stays on the grid."""
     needs_new_worker: bool = False
+    is_quiet: bool = False
+    """It repeats a call whose text the program has already got."""
 
 
 class Update(NamedTuple):

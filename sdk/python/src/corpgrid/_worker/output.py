@@ -132,12 +132,12 @@ class Output:
 
     @contextlib.contextmanager
     def discarded(self) -> Iterator[None]:
-        self._shared[_IS_DISCARDING] = True
+        earlier, self._shared[_IS_DISCARDING] = self._shared[_IS_DISCARDING], True
         try:
             yield
         finally:
             self.take_held(is_thorough=True)
-            self._shared[_IS_DISCARDING] = False
+            self._shared[_IS_DISCARDING] = earlier
 
 
 class ClientHandlers(logging.Handler):
