@@ -27,6 +27,17 @@ def shell(line):
 with corpgrid.Executor(2, cpus=0.2, memory="256M", pip="packaging", progress=False, **json.loads(sys.argv[1])) as grid:
     print(eval(sys.argv[2]))
 """
+DELETIONS = """
+import json, os, sys, corpgrid
+with corpgrid.Executor(1, cpus=0.2, memory="256M", pip="packaging", progress=False, **json.loads(sys.argv[1])) as grid:
+    grid.submit(os.system, "for name in 0 1 2 3; do echo text > $name; done").result()
+    open("input", "w").write("sent later")
+    print(grid.submit(lambda large: not os.remove("0"), os.urandom(2**21)).result(), os.path.exists("0"))
+    for name, folder in enumerate(["$TMPDIR", "~/.cache", "/dev/shm"], 1):
+        error = grid.submit(os.system, f"mkdir -p {folder}; gzip < {name} > {folder}/kept; rm {name}").exception()
+        print(type(error).__name__, os.path.exists(str(name)))
+        grid.submit(os.system, f"rm {folder}/kept").result()
+"""
 COUNT = "grid.submit(count, 0).result()"
 
 
@@ -113,3 +124,9 @@ def test_a_package_below_src_has_the_clients_path() -> None:
     Path("src/study/__init__.py").write_text("import os\ndef f(): return __file__[::-1], os.listdir(f'{__file__[:-21]}/data') != []")
     Path("main.py").write_text(f"import sys; sys.path.append({os.path.abspath('src')!r}); import study\n{PROGRAM}")
     assert run("grid.submit(study.f).result()") == (str((os.path.abspath("src/study/__init__.py")[::-1], True)), [])
+
+
+@pytest.mark.parametrize("durable", [True, False])
+def test_a_deletion_arrives_unless_the_sandbox_keeps_the_content(durable: bool) -> None:
+    Path("main.py").write_text(DELETIONS)
+    assert run("", durable=durable) == ("True False\n" + "OutputError True\n" * 2 + "OutputError True", [])
