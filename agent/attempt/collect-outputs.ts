@@ -17,7 +17,7 @@ import { parentsOf } from '#runtime/files/relative-path.ts';
 import { rename } from '#runtime/os/rename.ts';
 
 import { capturedSearches } from './captured-outputs.ts';
-import { findOutputs, type Found, type FoundFile, type Refuse, refuseUnread, type Search } from './find-outputs.ts';
+import { findOutputs, type Found, type FoundFile, type Refuse, refuseUnread, replacesInput, type Search } from './find-outputs.ts';
 import { hasOuterLeftovers } from './outer-leftovers.ts';
 import { type OutputEntry, writeFileSet } from './write-file-set.ts';
 
@@ -86,8 +86,10 @@ export async function collectPartialOutputs(collection: Collection): Promise<voi
 async function findAll(collection: Collection, refuse: Refuse): Promise<Found[]> {
   const { capture, outside, isPartial } = collection;
   const all: Found[] = [];
+  let isIncomplete = false;
   for (const { search, prefix } of capture ? capturedSearches(collection, capture, outside) : [{ search: collection, prefix: '' }]) {
-    const { found, missing, caches } = await findOutputs(search, (name, problem, fix) => refuse(prefix + name, problem, fix));
+    const { found, missing, caches, omitsWrites } = await findOutputs(search, (name, problem, fix) => refuse(prefix + name, problem, fix));
+    isIncomplete ||= omitsWrites === true;
     if (caches.length > 0 && prefix === '') collection.warn?.({ code: 'caches', text: cachesNote(caches) });
     if (isPartial !== true && missing[0] !== undefined) {
       const name = quoted(prefix === '' ? missing[0] : `/${missing[0]}`);
@@ -99,9 +101,8 @@ async function findAll(collection: Collection, refuse: Refuse): Promise<Found[]>
       else refuse(entry.path, `cannot be collected, because ${problem}`, 'rename it');
     }
   }
-  return (await hasOuterLeftovers(collection, all))
-    ? all.map((each) => (each.type === 'deleted' ? { ...each, omitsWrites: true } : each))
-    : all;
+  if (all.some(replacesInput) && (isIncomplete || (await hasOuterLeftovers(collection, all)))) collection.discards?.();
+  return all;
 }
 
 function cachesNote(caches: readonly string[]): string {

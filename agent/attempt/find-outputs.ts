@@ -97,18 +97,21 @@ interface Findings {
   readonly caches: string[];
 }
 
-/** Only the caches that the program wrote to are named. */
-export async function findOutputs(search: Search, refuse: Refuse): Promise<Findings> {
+export const replacesInput = (entry: Found): boolean => entry.type === 'deleted' || (entry.type === 'file' && entry.input !== undefined);
+
+/** Only the caches that the program wrote to are named. `omitsWrites` is known only if an entry `replacesInput`. */
+export async function findOutputs(search: Search, refuse: Refuse): Promise<Findings & { readonly omitsWrites?: boolean }> {
   const { changes, layers, patterns, captured } = search;
   // The upper folder of an overlay shows no trace of a deleted file that was copied into it.
   const hasOnlyOverlay = changes !== undefined && captured === undefined && !layers.some(({ isOwn }) => isOwn);
   if (patterns === undefined && hasOnlyOverlay && readdirSync(changes).length === 0) return { found: [], missing: [], caches: [] };
   const { found, missing, caches } = await new OutputFinder(search, refuse).find();
-  const hasDeletions = found.some(({ type }) => type === 'deleted');
-  if (!hasDeletions && caches.length === 0) return { found, missing, caches };
-  const omitted = await omittedWrites({ ...search, patterns: hasDeletions ? undefined : caches.map(escapeGlob) }, found);
+  const hasReplaced = found.some(replacesInput);
+  if (!hasReplaced && caches.length === 0) return { found, missing, caches };
+  const omitted = await omittedWrites({ ...search, patterns: hasReplaced ? undefined : caches.map(escapeGlob) }, found);
   return {
-    found: found.map((entry) => (entry.type === 'deleted' && omitted.length > 0 ? { ...entry, omitsWrites: true } : entry)),
+    found,
+    omitsWrites: omitted.length > 0,
     missing,
     caches: caches.filter((cache) => omitted.some((name) => name.startsWith(`${cache}/`))),
   };

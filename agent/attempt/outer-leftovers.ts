@@ -22,12 +22,11 @@ const WITHOUT_DATA = [
 export interface Leftovers
   extends Partial<Pick<TreeFiles, 'workdir' | 'tmp' | 'outside' | 'others' | 'readyMs'>>, Pick<LeftFiles, 'linked'> {}
 
-/** Whether a command may have moved, packed or converted a deleted input into a file outside its working directory, which is discarded. */
+/** Whether a command may have moved, packed or converted an input into a file outside its working directory, which is discarded. */
 export async function hasOuterLeftovers(
   { workdir, tmp, outside, others = [], readyMs = 0, linked }: Leftovers,
   found: readonly Found[],
 ): Promise<boolean> {
-  if (!found.some(({ type }) => type === 'deleted')) return false;
   const returned = new Set(found.flatMap((entry) => (entry.type === 'file' ? entry.location : [])));
   const given = new Set(linked?.layer.entries.map((entry) => `/${entry.path}`));
   const folders = [tmp, outside, ...others].flatMap((top) => (top === undefined ? [] : { top, name: '' }));

@@ -54,6 +54,8 @@ export const OBSERVATION_KINDS = [
   'listening',
   /** With `checked`: the command has not touched the shard's own file or folder. The subject is empty. */
   'untouched',
+  /** The command has deleted or changed an input, and has written a file that its result leaves out. The subject is empty. */
+  'discarded',
   /**
    * Why the record lacks something: `bound`, `hidden` if a process forbade the reading of its memory, `name` if a path cannot be reported,
    * `resumed` if the attempt started from a checkpoint, or `link` if the sandbox could not create the links to the shard's own files.

@@ -33,11 +33,13 @@ export const KEPT_RECORD = `${HIDDEN_PREFIX}kept.json`;
 export const EARLIER_FOLDER = `${HIDDEN_PREFIX}earlier`;
 /** An empty marker file in a results folder that existed before the first download. Later jobs get that folder, also if it is otherwise empty. */
 export const OUTPUT_FOLDER_RECORD = `${HIDDEN_PREFIX}output-folder`;
+/** In a project: the former versions of files that `--apply` has deleted or replaced, in a folder for each job. */
+export const REPLACED_FOLDER = `${HIDDEN_PREFIX}replaced-by-apply`;
 export const SOURCE_PREFIX = `${HIDDEN_PREFIX}source-`;
 
-/** Whether a file or folder with this name is one that the client keeps in a results folder for itself. */
+/** Whether a file or folder with this name is one that the client keeps in a results folder or a project for itself. */
 export function isClientRecord(name: string): boolean {
-  const names = [EARLIER_FOLDER, KEPT_RECORD, OUTPUT_FOLDER_RECORD, `${HIDDEN_PREFIX}inputs`];
+  const names = [EARLIER_FOLDER, KEPT_RECORD, OUTPUT_FOLDER_RECORD, REPLACED_FOLDER, `${HIDDEN_PREFIX}inputs`];
   return names.includes(name) || name.startsWith(STAGING_PREFIX) || name.startsWith(SOURCE_PREFIX);
 }
 
@@ -77,7 +79,6 @@ export type SavedEntry = Entry & { readonly savedAs: string };
 /** The inputs that a shard has deleted. */
 export interface Deletions {
   readonly deleted: readonly string[];
-  readonly omitsWrites?: true | undefined;
 }
 
 /** The fields of a report that shards.json has. */
@@ -95,7 +96,7 @@ export function shardElement(
   entry: ShardEntry,
   stdout: string | undefined,
   saved: readonly SavedEntry[] | undefined,
-  { deleted = [], omitsWrites }: Partial<Deletions> = {},
+  { deleted = [] }: Partial<Deletions> = {},
 ): object {
   const files: object[] = [];
   const links: object[] = [];
@@ -121,7 +122,6 @@ export function shardElement(
     stdout,
     [entry.output === null ? 'failedFiles' : 'files']: saved && files,
     ...Object.fromEntries(others),
-    omitsWrites,
     job,
   };
 }

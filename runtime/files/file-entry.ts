@@ -32,12 +32,7 @@ export type Entry = z.infer<typeof Entry>;
 /** A result also lists each input that its shard deleted, as a session's changes do: a folder, and every path that was in it. */
 export const ResultEntry = z.discriminatedUnion('type', [
   ...Entry.options,
-  z.strictObject({
-    type: z.literal('deleted'),
-    path: z.string(),
-    /** The result leaves out a file that the shard wrote, which may hold the deleted contents. All deletions of a result agree in this. */
-    omitsWrites: z.literal(true).optional(),
-  }),
+  z.strictObject({ type: z.literal('deleted'), path: z.string() }),
 ]);
 export type ResultEntry = z.infer<typeof ResultEntry>;
 

@@ -83,7 +83,7 @@ export function encodeListing(entries: readonly ResultEntry[]): Buffer {
     if (entry.type === 'file')
       return { type, path, size: entry.size, sha256: entry.sha256, executable: entry.executable, mode: entry.mode, isLink: entry.isLink };
     if (entry.type === 'folder') return { type, path, mode: entry.mode };
-    return entry.type === 'link' ? { type, path, target: entry.target } : { type, path, omitsWrites: entry.omitsWrites };
+    return entry.type === 'link' ? { type, path, target: entry.target } : { type, path };
   });
   const bytes = Buffer.from(`${MAGIC}${JSON.stringify(inFieldOrder)}\n`);
   if (bytes.length > MAX_LISTING_BYTES) throw new FileSetError(`the list of files is larger than ${MAX_LISTING_BYTES} bytes`);
@@ -96,7 +96,6 @@ export interface FileSetReader {
   readonly entries: readonly Entry[];
   /** The sorted paths of the entries of the type `deleted`, which `entries` leaves out. */
   readonly deleted: readonly string[];
-  readonly omitsWrites?: true | undefined;
   /** The size of the first two lines, and of the whole set according to its listing. */
   readonly listingBytes: number;
   readonly totalBytes: number;
@@ -170,10 +169,9 @@ export async function readFileSet<T>(source: Source, use: (reader: FileSetReader
     const listed = parseListing(listing);
     const entries = listed.filter((entry) => entry.type !== 'deleted');
     const deleted = listed.flatMap(({ type, path }) => (type === 'deleted' ? path : []));
-    const omitsWrites = listed.find((entry) => entry.type === 'deleted')?.omitsWrites;
     const listingBytes = magic.length + listing.length;
     const totalBytes = entries.reduce((sum, entry) => sum + (entry.type === 'file' ? entry.size : 0), listingBytes);
-    return await use({ entries, deleted, omitsWrites, listingBytes, totalBytes, contents, uncheckedContents, finish });
+    return await use({ entries, deleted, listingBytes, totalBytes, contents, uncheckedContents, finish });
   } finally {
     await chunks.return();
   }

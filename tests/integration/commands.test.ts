@@ -110,7 +110,7 @@ it('names a cache that is left out in a note', async () => {
   expect(stderr).not.toContain('warning');
 });
 
-it('applies no deletion without the file that holds its contents', async () => {
+it('loses no file whose contents a shard has put where they do not arrive', async () => {
   const kept = { 'cached.txt': '1', 'hidden.txt': '2', 'packed.txt': '3', 'written.txt': '6' };
   const { folder, corpgrid } = await userFolder(grid, { ...kept, 'moved.txt': '4', 'removed.txt': '5' });
   const step =
@@ -131,9 +131,16 @@ it('applies no deletion without the file that holds its contents', async () => {
     step,
     '{file}',
   );
-  expect(run).toMatchObject({ code: 1, stderr: expect.stringMatching(/packed.txt was not applied.*outside --output/) });
-  const files = Object.entries(await readFiles(folder)).filter(([name]) => !name.startsWith('results/'));
-  expect(Object.fromEntries(files)).toEqual({ ...kept, 'new.txt': '4' });
+  expect(run).toMatchObject({ code: 1, stderr: expect.stringMatching(/hidden.txt was not applied.*other changes/) });
+  const files = Object.entries(await readFiles(folder)).filter(([name]) => !/^results\/|\.gitignore$/.test(name));
+  expect(Object.fromEntries(files.map(([name, text]) => [name.replace(/^\.corpgrid-replaced-by-apply\/\w+/, 'former'), text]))).toEqual({
+    'former/cached.txt': '1',
+    'hidden.txt': '2',
+    'former/packed.txt': '3',
+    'new.txt': '4',
+    'former/removed.txt': '5',
+    'written.txt': '6',
+  });
   expect(await corpgrid('verify', 'results', '--grid-key', grid.gridKey)).toMatchObject({ code: 0 });
 });
 

@@ -161,7 +161,7 @@ it('applies the deletion of files that were not sent, or says that it cannot', a
   const clean = await shell('corpgrid run --apply -- sh clean.sh; ls build');
   expect(clean, clean.stderr).toMatchObject({ code: 0, stdout: 'new.o\n' });
   const take = await shell('corpgrid run --apply -- python3 take.py');
-  expect(take).toMatchObject({ code: 1, stderr: expect.stringMatching(/inbox\/a.*deleted it, but it is outside the project/) });
+  expect(take).toMatchObject({ code: 1, stderr: expect.stringMatching(/inbox\/a.*deleted or replaced it, but it is outside the project/) });
   const { id } = JSON.parse(
     (await shell(`touch .notes; corpgrid run --no-wait --json -- python3 -c 'import os; os.remove(".no" + "tes")'`)).stdout,
   );

@@ -81,17 +81,87 @@ it('an empty folder beside the project counts', async () => {
 });
 
 it.for([
-  ['mv {file} /tmp/', 1],
-  ['mkdir -p ~/.archive; gzip -c {file} > ~/.archive/old.gz; rm {file}', 1],
-  ['mkdir -p ~/.cache/tool; base64 {file} > ~/.cache/tool/x; rm {file}', 1],
-  ['mv {file} /dev/shm/', 1],
-  ['mkdir -p ~/.cache/matplotlib; echo fonts > ~/.cache/matplotlib/fontlist-v390.json; gzip {file}', 0],
-  ['python3 -m json.tool --help > /dev/null; gzip {file}', 0],
-] as const)('--apply after `%s` loses no input', async ([script, code]) => {
+  ['mv {file} /tmp/', true],
+  ['mv {file} /dev/shm/', true],
+  ['mkdir -p ~/.archive; gzip -c {file} > ~/.archive/old.gz; : > {file}', true],
+  ['mkdir -p ~/.cache/tool; base64 {file} > ~/.cache/tool/x; rm {file}', true],
+  ['mv {file} /tmp/; mkdir {file}', true],
+  ['mkdir -p ~/.cache/matplotlib; echo fonts > ~/.cache/matplotlib/fontlist-v390.json; gzip {file}', false],
+  ['python3 -m json.tool --help > /dev/null; gzip {file}', false],
+] as const)('--apply after `%s` loses no input', async ([script, isKept]) => {
   const { shell } = await home({ 'project/a.txt': 'precious' });
   const run = await shell(`corpgrid run --apply --each a.txt -- sh -c '${script}'`);
-  expect([run.code, (await shell('zcat -f a.txt*')).stdout], run.stderr).toEqual([code, 'precious']);
+  expect([run.code, run.stderr.includes('former files are kept')], run.stderr).toEqual([0, isKept]);
+  expect(await shell(isKept ? 'cat .corpgrid-replaced-by-apply/*/a.txt' : 'ls -A; zcat a.txt.gz')).toMatchObject({
+    stdout: isKept ? 'precious' : 'a.txt.gz\nprecious',
+  });
 });
+
+it('--apply keeps the former files of a job that was not watched, and no later job has them', async () => {
+  const { shell } = await home({ 'project/a.txt': 'precious' });
+  await shell('corpgrid run --watch off --apply -- gzip a.txt < /dev/null');
+  const run = await shell('cat .corpgrid-replaced-by-apply/*/a.txt; corpgrid run -- find . -type f');
+  expect(run, run.stderr).toMatchObject({ code: 0, stdout: 'precious./a.txt.gz\n' });
+});
+
+it('--apply says that it has not moved a file outside the project', async () => {
+  const { shell } = await home({ 'data/z': '1' });
+  const run = await shell("corpgrid run --apply -- sh -c 'mkdir ../.old; mv ../data/z ../.old/'");
+  expect([run.code, run.stderr]).toEqual([1, expect.stringMatching(/data\/z was not applied.*outside the project/)]);
+});
+
+it('the advice for hidden files completes a move', async () => {
+  const { shell } = await home({ 'project/d/a/x': '1', 'project/d/a/.meta': '2', 'project/d/b/x': '3' });
+  const [job] = (await shell("corpgrid run --each 'd/*/' --apply -- mv {file} {file}.done")).jobs.slice(-1);
+  const applied = await shell(`corpgrid results ${job} --apply --hidden > /dev/null && find d -type f | sort`);
+  expect(applied, applied.stderr).toMatchObject({ code: 0, stdout: 'd/a.done/.meta\nd/a.done/x\nd/b.done/x\n' });
+});
+
+const TOKEN = `API_TOKEN=ghp_${'aB3'.repeat(12)}\n`;
+
+it.for([
+  ['echo 1 > patients.db', '--exclude patients.db', 'patients.db'],
+  [`echo ${TOKEN.trim()} > settings.py`, '', 'settings.py'],
+  ['echo key > id_rsa; git add .; git commit -qm key; git rm -q id_rsa', '', 'id_rsa'],
+])('a repair does not send git’s history unasked after `%s`', async ([change, flags, name]) => {
+  const { shell } = await home({ 'project/a.txt': '' });
+  const author = 'export GIT_{AUTHOR,COMMITTER}_NAME=A GIT_{AUTHOR,COMMITTER}_EMAIL=a@example.com';
+  await shell(`bash -c '${author}; git init -q; ${change}; git add .; git commit -qm last; git gc -q'`);
+  const run = (more: string) => shell(`corpgrid run ${flags} ${more} -- git log -1 --format=%s`);
+  expect(await run('')).toMatchObject({ code: 1, stderr: expect.stringContaining(`history, which has ${name}; add --input .git`) });
+  expect(await run('--input .git')).toMatchObject({ code: 0, stdout: 'last\n' });
+});
+
+it.for([
+  ['ln -s ../.env .env', '.env'],
+  ['ln -s ../conf conf', 'conf/.env'],
+])('a repair hides no secret behind `%s`, and keeps it as an input', async ([link, name]) => {
+  const { shell } = await home({ '.env': `${TOKEN}RATE=5`, 'conf/.env': `${TOKEN}RATE=5`, n: '10' });
+  await shell(`${link}; echo 'test -f ${name} && . ./${name}; echo $(( $(cat ../n) * \${RATE:-1} ))' > s.sh`);
+  for (const run of [await shell('corpgrid run -- sh s.sh'), await shell('corpgrid run -- sh s.sh')])
+    expect(run, run.stderr).toMatchObject({ code: 1, miss: expect.stringContaining(`--input ${name}`) });
+  const run = await shell(`corpgrid run --input ${name} -- sh s.sh`);
+  expect(run, run.stderr).toMatchObject({ code: 0, stdout: '50\n' });
+});
+
+it.for([
+  ['ln -s ../ext/e.txt in', 'in'],
+  ['ln -s e.txt ../ext/latest; ln -s ../ext in', 'in/latest'],
+])('a repair keeps the input of `%s`', async ([links, name]) => {
+  const { shell } = await home({ 'ext/e.txt': 'e', other: 'o' });
+  const run = await shell(`${links}; corpgrid run --input in -- sh -c 'cat ${name} ../other; readlink in'`);
+  expect(run, run.stderr).toMatchObject({ code: 0, stdout: expect.stringMatching(/^eo\.\.\/ext/), warnings: [] });
+  expect(run.stderr).not.toContain('not checked');
+});
+
+it.for(["--each 'd/*' --exclude private", "--input d/l --exclude '**/private/**'", "--each '../private/sub/*' --exclude private"])(
+  'refuses `%s`, whose input is excluded by name',
+  async (flags) => {
+    const { shell } = await home({ 'private/sub/f': 'secret' });
+    const run = await shell(`mkdir d; ln -s ../../private/sub/f d/l; corpgrid run ${flags} -- true`);
+    expect(run).toMatchObject({ code: 2, stderr: expect.stringContaining('private/sub/f, which is excluded') });
+  },
+);
 
 it('--watch off does not drop piped input', async () => {
   const { shell } = await home({});

@@ -216,7 +216,7 @@ export class ResultsFolder {
         const contents = file.size === 0 ? [] : await this.#open(part, { first, last: first + file.size - 1 });
         await this.#add({ ...file, path: pathOf(link) }, checkedContents(contents, file));
       }
-      return { saved, deleted: reader.deleted, omitsWrites: reader.omitsWrites };
+      return { saved, deleted: reader.deleted };
     });
   }
 

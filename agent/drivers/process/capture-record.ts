@@ -233,7 +233,7 @@ export function checkedObservations(
     if (kind === 'listed') return subject === places.work ? [[kind, '.', '']] : [];
     if (kind === 'source') return [[kind, path.relative(places.work, subject).replace(/^~/, './~'), '']];
     if (kind === 'unfound' || kind === 'packages') return view.scope === 'user' ? [[kind, subject, '']] : [];
-    return ['refused', 'incomplete', 'denied', 'connection', 'input', 'terminal', 'listening', 'untouched'].includes(kind)
+    return ['refused', 'incomplete', 'denied', 'connection', 'input', 'terminal', 'listening', 'untouched', 'discarded'].includes(kind)
       ? [[kind, ofUser(subject), '']]
       : [];
   });

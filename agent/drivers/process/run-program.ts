@@ -56,7 +56,8 @@ interface FinishedRun {
   readonly exceededMiB?: number | undefined;
   readonly stderr: string;
   readonly stdout: string;
-  readonly observed: readonly Observed[];
+  /** The collection of files adds to it. */
+  readonly observed: Observed[];
   /** The result's bytes, unless they were written to a file. */
   readonly bytes?: Uint8Array | undefined;
   /** The stdout of a program with declared outputs. */
@@ -148,7 +149,7 @@ async function outcomeOf(ran: FinishedRun, borrowed: BorrowedSandbox, { request,
   // An error caused by the sandbox gets a warning, because a script without `set -e` succeeds in spite of it.
   const limit = (own && ownLimitIn(ran.stderr)) ?? architectureLimitIn(end, ran.stderr);
   if (limit !== undefined) noteWriterFor(request)(`warning: ${limit}`);
-  const problem = await collectAll(borrowed, request);
+  const problem = await collectAll(borrowed, request, () => ran.observed.push({ kind: 'discarded', subject: '', detail: '' }));
   if (problem !== null) return keepStdout(ran, request).then(() => failed(problem));
   const { process, outputPath, attachmentPath = '' } = request;
   const changes = process?.collectChanges && lstatSync(attachmentPath, { throwIfNoEntry: false });
@@ -356,25 +357,25 @@ async function collectFailed({ tree, linked }: BorrowedSandbox, request: Prepare
 }
 
 /** Like `collect`, but results outside the working directory are a problem too, unless the job has narrowed its files and gets some. */
-async function collectAll(borrowed: BorrowedSandbox, request: PreparedAttempt): Promise<string | null> {
+async function collectAll(borrowed: BorrowedSandbox, request: PreparedAttempt, discards: () => void): Promise<string | null> {
   const { process, outputPath } = request;
   const lost = process && (process.collect ?? process.collectChanges) ? await lostResults(borrowed, process) : null;
-  if (lost === null) return collect(borrowed, request);
+  if (lost === null) return collect(borrowed, request, discards);
   if (process?.session !== undefined) {
     warn(request, { code: 'outside', text: lost });
-    return collect(borrowed, request);
+    return collect(borrowed, request, discards);
   }
   if (process?.collect === undefined) return lost;
-  return (await collect(borrowed, request)) ?? (isEmptyFileSet(lstatSync(outputPath)) ? lost : null);
+  return (await collect(borrowed, request, discards)) ?? (isEmptyFileSet(lstatSync(outputPath)) ? lost : null);
 }
 
 /** Returns why the result could not be made from the program's files, or null. */
-async function collect({ tree, linked }: BorrowedSandbox, request: PreparedAttempt): Promise<string | null> {
+async function collect({ tree, linked }: BorrowedSandbox, request: PreparedAttempt, discards: () => void): Promise<string | null> {
   const { process, outputPath, limits, explain } = request;
   if (process?.collect !== undefined) unlinkSync(outputPath);
   const tooLarge = (bytes: number): void => explain?.(exceeded('outputMiB', limits.outputMiB, Math.ceil(bytes / MIB)));
   try {
-    const collecting = { note: noteWriterFor(request), tooLarge, warn: (warning: ShardWarning) => warn(request, warning) };
+    const collecting = { note: noteWriterFor(request), tooLarge, discards, warn: (warning: ShardWarning) => warn(request, warning) };
     return (await (process?.collect ?? process?.collectChanges)?.({ ...tree.files(), linked }, collecting)) ?? null;
   } catch (error) {
     const { code, message } = error as NodeJS.ErrnoException;

@@ -120,6 +120,7 @@ sub use_removed {
 sub use_moved {
   my ($pid, $path) = @_;
   my ($may, $type, $real) = use_path($pid, $path, 'missing', 0);
+  $on_file->('removed', $real) if $is_checked && $type eq 'file' && !in_work($real) && $CALLS[$call_number][2] =~ /^rename/;
   return $may, $type if $type ne 'folder' || $made{$real} || $real =~ $OF_MACHINE;
   use_removed($real);
   my @refused = grep { !(use_moved($pid, "$real/$_"))[0] } names($real);

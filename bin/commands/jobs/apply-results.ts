@@ -60,11 +60,17 @@ export async function applyAndReport(
   }: Pick<ApplyFlags, 'hidden'> & { readonly signal: AbortSignal; readonly say: (line: string) => void },
 ): Promise<AppliedChanges> {
   const applied = await applyJob(client, job, folder, { signal, hidden: allowsHidden ?? (canAsk() && askForHidden) });
-  const { changes, conflicts, hidden, refused, failed } = applied;
+  const { changes, conflicts, hidden, refused, failed, formerVersions } = applied;
   const side = job.session ? 'session' : 'job';
   const id = shortId(job.id);
   for (const { action, path: name } of changes) say(`${action.padEnd(7)} ${onOneLine(name)}`);
   say(`applied ${counted(changes.length, 'change')} of ${side} ${id} to ${folder}`);
+  if (formerVersions !== undefined)
+    note(
+      onOneLine(
+        `the former files are kept in ${formerVersions}, because a shard’s copies in caches, outside the project or outside --output do not arrive`,
+      ),
+    );
   const toReplace = (name: string): string =>
     lstatSync(path.join(folder, name), { throwIfNoEntry: false })?.isSymbolicLink() === true
       ? '. Yours is a symbolic link, and --apply writes nothing outside the project, so copy the files yourself'

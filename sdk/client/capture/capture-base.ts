@@ -13,7 +13,7 @@ export interface CaptureBase extends FirstUpload {
   /** The settings have this machine's paths, which `view` may lack. */
   readonly settings: UserSettings;
   readonly capture: UserSettings['capture'];
-  /** The inputs that are captured at their own paths. */
+  /** The inputs that are captured at their own paths. A plain job needs that only for those behind a link that it restores. */
   readonly inputs: readonly string[];
   readonly secrets: SecretFiles;
   /** Whether a path is within the scope, and is not kept from shards for another reason than its contents. */
@@ -45,8 +45,8 @@ export function baseOf(first: FirstUpload, secrets: SecretFiles, isWhole: boolea
     const source = location.replace(/\/__pycache__(\/.*)?$/s, '');
     return counts(sent.has(source) ? location : source, origin, home);
   }
-  const inputs = (isWhole ? (job.inputs ?? []).filter((name) => isOuterInput(packing, workdir, name)) : []).map((name) =>
-    path.resolve(packing.folder, name),
-  );
+  const inputs = (job.inputs ?? [])
+    .filter((name) => isOuterInput(packing, workdir, name))
+    .map((name) => path.resolve(packing.folder, name));
   return { ...first, spec, view, capture, settings: { ...given, capture }, inputs, secrets, maySend };
 }

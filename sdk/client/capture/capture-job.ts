@@ -12,6 +12,7 @@ import { GridError, ifPossible } from '#runtime/errors.ts';
 import { listed } from '../pack/amounts.ts';
 import { isCapturedInAdvance } from '../pack/capture-obstacle.ts';
 import type { Captured, Repair } from '../pack/environment/packed-environment.ts';
+import { pathBelow } from '../pack/find-inputs.ts';
 import type { LeftOut } from '../pack/left-out.ts';
 import { OWN_STDIN, packStdin } from '../pack/pack-stdin.ts';
 import { packTimes } from '../pack/pack-times.ts';
@@ -22,7 +23,7 @@ import { shortPath, summaryOf } from './capture-summary.ts';
 import { CapturedFiles } from './captured-files.ts';
 import type { CheckedShard, Difference } from './checked-shard.ts';
 import { tryMarked } from './choose-repair.ts';
-import { withConsent, withMissed } from './consent.ts';
+import { confirmHistory, withConsent, withMissed } from './consent.ts';
 import { type FirstUpload, trialObstacle } from './first-upload.ts';
 import type { Preset } from './preset-list.ts';
 import { renewList } from './renew-list.ts';
@@ -67,9 +68,15 @@ export class JobCapture {
   }
 
   get origin(): Captured['origin'] {
-    const { view, disk } = this.#base;
+    const { view, disk, workdir } = this.#base;
+    const inProject = [...(this.#files?.tree.links.keys() ?? [])].filter((link) => pathBelow(workdir, link));
     const ofWhole = view.scope === undefined && { scope: this.#first.view.scope, hasSystem: true, software: 'machine' as const };
-    return { captureList: this.#listName, outFolders: [...disk.written], outerLinks: disk.excluded.links, ...ofWhole };
+    return {
+      captureList: this.#listName,
+      outFolders: [...disk.written],
+      outerLinks: [...new Set([...disk.excluded.links, ...inProject])],
+      ...ofWhole,
+    };
   }
 
   /** Packs what earlier runs have needed. Only a job with `capture` may run a trial first. */
@@ -180,6 +187,7 @@ export class JobCapture {
 
   /** Says what will be sent. For `capture`, it also asks if that has grown. */
   async #announce(files: CapturedFiles, what: string): Promise<void> {
+    await confirmHistory(files);
     const { list, trees, standIns, base } = files;
     const host = base.packing.options.captureHost;
     const { lines, items, brief } = summaryOf(trees, standIns, list.widened, base.settings);

@@ -4,7 +4,7 @@ import path from 'node:path';
 import { CAPTURED_ROOT, RESERVED_PATH } from '#contract/environments/capture.ts';
 import { belongsToMachine } from '#contract/environments/machine-paths.ts';
 import { GridError, ifPossible } from '#runtime/errors.ts';
-import { linkProblem } from '#runtime/files/relative-path.ts';
+import { linkProblem, parentsOf } from '#runtime/files/relative-path.ts';
 
 import { SystemTree } from '../installed/system-tree.ts';
 import { pathBelow } from '../pack/find-inputs.ts';
@@ -44,7 +44,10 @@ export async function selectFiles(
   if (list.hasBytecode) addBytecode(tree);
   for (const location of [...list.used, ...list.widened.flatMap((folder) => visibleFilesIn(folder))]) tree.add(location);
   for (const location of [capture.scope === undefined ? '/etc/localtime' : [], capture.workdir].flat()) tree.follow(location);
-  for (const input of inputs) await walk(tree.follow(input) ?? input);
+  const linksTo = (input: string): string[] =>
+    parentsOf(`${input}/`).filter((step) => pathBelow(capture.workdir, step) && tree.links.has(step));
+  const placed = inputs.filter((input) => capture.scope === undefined || linksTo(input).length > 0);
+  for (const input of placed) await walk(tree.follow(input) ?? input);
   // A sandbox without captured files outside the project makes that link itself.
   const isOuter = (location: string): boolean => (pathBelow(capture.workdir, location) ?? pathBelow(location, capture.workdir)) === null;
   const needsRoot = [...list.used, ...list.listed].some((location) => isOuter(location) && maySend(location));
@@ -59,6 +62,9 @@ export async function selectFiles(
     if (secrets.has(file)) tree.refuse(file.location, 'looks secret');
     if (packing.isPauseDue) await packing.pause();
   }
+  // The copy of such an input stays in the place of its link.
+  for (const input of placed.filter((each) => !tree.has(disk.find(each)?.real ?? each)))
+    for (const link of linksTo(input)) tree.links.delete(link);
   return tree;
 }
 

@@ -7,6 +7,7 @@ import type { ShardReport } from '#contract/api/shard-reports.ts';
 import { belongsToMachine, comparedListing } from '#contract/environments/machine-paths.ts';
 import { ifPossible } from '#runtime/errors.ts';
 import { sha256Of } from '#runtime/files/file-platform.ts';
+import { parentsOf } from '#runtime/files/relative-path.ts';
 import { findLocale, LOCALES } from '#runtime/os/locale-files.ts';
 import type { Mounts } from '#runtime/os/mounts.ts';
 
@@ -49,6 +50,8 @@ export class ShardChecker {
   readonly #known = new Map<string, Found>();
   readonly #home: string;
   readonly #sources: UsedSources;
+  /** The links of the project, by their real paths. */
+  #linkEnds: ReadonlyMap<string, string> | undefined;
   #products: ReadonlySet<string> | undefined;
   #systemModules: ReadonlyMap<string, string> | undefined;
 
@@ -165,7 +168,24 @@ export class ShardChecker {
     const exclusion = this.disk.excluded.matchOf(named);
     const isDoubtful = exclusion === 'name' && kind === 'missing' && counts(named, this.#origin, this.#home);
     if (exclusion !== undefined) return isDoubtful && this.disk.find(named) !== undefined ? differenceAt('excluded', named) : undefined;
+    const inProject = kind === 'missing' ? this.#nameInProject(named) : undefined;
+    if (inProject !== undefined && this.#secrets.hasAt(named)) return differenceAt('secret', inProject);
     return kind === 'unsent' || counts(named, this.#origin, this.#home) ? this.#compareEntry(kind, named, detail) : undefined;
+  }
+
+  /** The path by which a link of the project leads to an outer one. */
+  #nameInProject(location: string): string | undefined {
+    const { root, outerLinks = [], inputs, shardFiles } = this.#origin;
+    if (pathBelow(root, location) !== null) return undefined;
+    const steps = (): string[] => [...inputs, ...shardFiles].flatMap((name) => parentsOf(`${name}/`)).map((name) => path.join(root, name));
+    this.#linkEnds ??= new Map(
+      [...new Set([...outerLinks, ...steps()])].flatMap((link) =>
+        pathBelow(root, link) ? [[this.disk.find(link)?.real ?? link, link]] : [],
+      ),
+    );
+    // Everything is behind a link to the home folder.
+    const end = parentsOf(`${location}/`).findLast((step) => this.#linkEnds?.has(step) && pathBelow(step, this.#home) === null);
+    return end && `${this.#linkEnds.get(end)}${location.slice(end.length)}`;
   }
 
   #deletedAt(subject: string): Found {

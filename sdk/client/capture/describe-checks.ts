@@ -1,8 +1,10 @@
 import { homedir } from 'node:os';
+import path from 'node:path';
 
 import { fixingOptions, MAX_NAMED_FILES } from '../missed/fixing-options.ts';
 import type { Missed } from '../missed/miss.ts';
 import { counted, listed } from '../pack/amounts.ts';
+import { pathBelow } from '../pack/find-inputs.ts';
 import type { JobOrigin } from '../pack/job-origin.ts';
 import { tryNext } from './capture-list.ts';
 import { shortPath } from './capture-summary.ts';
@@ -82,8 +84,10 @@ export function describeChecks(shards: readonly CheckedShard[], origin: JobOrigi
   const input = origin.recipe?.options.inputView;
   if (input?.hasUnsentInput && input.inputType !== undefined && shards.some(({ gap }) => gap === 'unrecorded'))
     notes.push('the standard input was not sent; if the command reads it, add --stdin');
-  if (origin.scope === 'user' && origin.copies?.length)
-    notes.push(`not checked: --input has followed a link, so the shards had a copy of ${listed(origin.copies)}`);
+  const isRestored = (name: string): boolean =>
+    origin.outerLinks?.some((link) => pathBelow(link, path.join(origin.root, name)) !== null) === true;
+  const copies = origin.scope === 'user' ? (origin.copies ?? []).filter((name) => !isRestored(name)) : [];
+  if (copies.length > 0) notes.push(`not checked: --input has followed a link, so the shards had a copy of ${listed(copies)}`);
   const differences = [...new Set(shards.flatMap(differencesOf))];
   if (differences.length === 0) return { warnings: [], notes };
   const next = shards.find(isMarked)?.shard;

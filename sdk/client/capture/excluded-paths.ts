@@ -8,7 +8,7 @@ import { parentsOf } from '#runtime/files/relative-path.ts';
 
 import { isPackageFile } from '../file-rules/secrets.ts';
 import { INSTALLED } from '../missed/counted-paths.ts';
-import { excludedBy, excludedOutsideBy } from '../pack/excluded.ts';
+import { excludedAnywhereBy, excludedBy, excludedOutsideBy } from '../pack/excluded.ts';
 import { pathBelow, withRealParent } from '../pack/find-inputs.ts';
 import { isFolder } from '../pack/walk-files.ts';
 
@@ -37,7 +37,7 @@ export class ExcludedPaths {
     this.#isEmpty = patterns.length === 0;
     this.#matches = excludedBy(patterns);
     this.#matchesOutside = excludedOutsideBy(patterns);
-    this.#matchesAnywhere = excludedBy(patterns.filter((pattern) => !/\/./.test(pattern.replace(/^!?\*\*\//, ''))));
+    this.#matchesAnywhere = excludedAnywhereBy(patterns);
     for (const pattern of patterns) this.addLinksTo(path.join(workdir, literalStartOf(pattern)));
   }
 
@@ -65,7 +65,7 @@ export class ExcludedPaths {
     const suffix = isFolder(location) ? '/' : '';
     if (this.#hasAlias(location, suffix, [])) return 'path';
     if (pathBelow(this.#workdir, location) !== null) return undefined;
-    const below = (path.relative(this.#workdir, location).replaceAll(path.sep, '/') + suffix).replace(/^(\.\.\/)+/, '');
+    const below = path.relative(this.#workdir, location).replaceAll(path.sep, '/') + suffix;
     return this.#matchesAnywhere(below) && !isSoftware(location, this.#workdir) ? 'name' : undefined;
   }
 

@@ -34,6 +34,11 @@ export function isSecretPath(path: string): boolean {
   return CREDENTIAL_FILE.test(path) || SECRET_WORD.test(path) || MAYBE_SECRET_FILE.test(path) || VARIABLES_FILE.test(path);
 }
 
+/** Like `isSecretPath`, but a word such as "token" counts only for a file of settings, and an example of variables does not. */
+export function isSecretName(path: string): boolean {
+  return MAYBE_SECRET_FILE.test(path) || isSecretFile(path, '') || /(^|\/)\.env$/.test(path);
+}
+
 /** Whether a file belongs to an installed package, such as one in `node_modules`. Its keys are public examples. */
 export function isPackageFile(path: string): boolean {
   return PACKAGE_FILE.test(path);

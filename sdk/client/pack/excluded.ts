@@ -20,3 +20,9 @@ export function excludedOutsideBy(patterns: readonly string[] = []): ((name: str
   const tests = new Map(Array.from(groups, ([up, own]) => [up, excludedBy(own)]));
   return tests.size === 0 ? undefined : (name) => tests.get(upOf(name))?.(name) === true;
 }
+
+/** The test for a path that starts with `../`, by the patterns that match at any depth: those without a slash, or that start with `**`. */
+export function excludedAnywhereBy(patterns: readonly string[] = []): (name: string) => boolean {
+  const matches = excludedBy(patterns.filter((pattern) => /^!?\*\*\//.test(pattern) || !/\/./.test(pattern)));
+  return (name) => matches(name.replace(/^(\.\.(\/|$))+/, ''));
+}

@@ -52,7 +52,7 @@ export const JobOrigin = z.object({
   replaced: z.array(z.string()).optional(),
   /** The job's `exclude`. */
   exclude: z.array(z.string()).optional(),
-  /** The sent links that lead out of the project, behind which `exclude` applies too. */
+  /** The links that a repair or a capture has sent. Behind them `exclude` applies too, and behind one of the project a secret counts. */
   outerLinks: z.array(z.string()).optional(),
   /** The names of the user's variables that a command may need, but that its shards do not get. */
   withheldVariables: z.array(z.string()).optional(),

@@ -1,6 +1,7 @@
 import { chmodSync, lstatSync, readlinkSync, realpathSync } from 'node:fs';
 import { isAbsolute, join, resolve } from 'node:path';
 
+import type { JobWatchRecord } from '#contract/agent/watch-record.ts';
 import { isOver } from '#contract/api/job-status.ts';
 import type { JobSummary } from '#contract/api/live.ts';
 import { shardLabel, type ShardReport, unverifiedTest } from '#contract/api/shard-reports.ts';
@@ -23,6 +24,7 @@ import { ProjectFiles } from '../sessions/project-files.ts';
 import { isEditedSince, setTimes, timeOf } from './applied-times.ts';
 import { downloadedIn } from './downloaded-paths.ts';
 import { notFinalError, outputOpener, shardReportsOf } from './fetch-results.ts';
+import { keepFormerVersions, mayHaveDiscarded } from './former-versions.ts';
 import { isResultsFolder } from './is-results-folder.ts';
 import { inputsOf, type ShardInputs } from './job-inputs.ts';
 import { Staging } from './staging.ts';
@@ -31,7 +33,6 @@ interface ShardChange extends Change {
   readonly report: Pick<ShardReport, 'shard' | 'input'>;
   /** For a deleted or replaced file: the path that has its former contents. */
   readonly movedTo?: string | undefined;
-  readonly omitsWrites?: true | undefined;
 }
 
 type Refusal = AppliedChanges['refused'][number];
@@ -69,7 +70,7 @@ export async function applyJob(client: GridClient, job: JobSummary, folder: stri
     for await (const page of shardReportsOf(client, job, signal)) {
       const { files } = await staging.add(page, outputOpener(client, job.id, signal), { signal });
       for (const [n, { shard, input, attachment, inheritedFrom, beforeChange }] of page.entries()) {
-        const { entries = [], deleted = [], omitsWrites } = files[n]?.files ?? {};
+        const { entries = [], deleted = [] } = files[n]?.files ?? {};
         if (entries.length + deleted.length === 0) continue;
         // An inherited result must not replace a file that the user has edited since the earlier job.
         const source = (beforeChange && inheritedFrom) ?? job.id;
@@ -90,12 +91,14 @@ export async function applyJob(client: GridClient, job: JobSummary, folder: stri
         // The user or a shard of the retry may have built on an applied change. It is made again only if it was undone.
         const present = new Set(inherited.filter((path) => done.has(path) && local.versionAt(path) !== versionAt(path)));
         const differs = unverifiedTest(attachment?.kind === 'files' ? attachment : undefined);
-        const isOwnLink = (path: string): boolean => inputAt(path)?.type === 'folder' && local.versionAt(path).startsWith('link ');
+        const isOwnLink = (path: string): boolean =>
+          (inputAt(path)?.type === 'folder' || origin?.copies?.includes(path) === true) && local.versionAt(path).startsWith('link ');
         const add = (path: string, after?: Item & Pick<FileEntry, 'isLink'>): void => {
           if (present.has(path)) return;
           if (differs(path)) refused.push({ path, reason: 'the machines of the quorum disagree' });
           else if (parentsOf(`${path}/`).some((name) => outer.has(name))) refused.push({ path, reason: 'it is outside the project' });
-          else if (parentsOf(after?.type === 'folder' ? `${path}/` : path).some(isOwnLink)) refused.push({ path, reason: BEHIND_LINK });
+          else if (parentsOf(after?.type === 'folder' || origin?.copies?.includes(path) ? `${path}/` : path).some(isOwnLink))
+            refused.push({ path, reason: BEHIND_LINK });
           else if (after?.isLink) refused.push({ path, reason: OUTER_LINK });
           // A job has a copy of each file to which a shard's own input links.
           const isOwn = input.file !== undefined && `${path}/`.startsWith(input.file.replace(/\/?$/, '/'));
@@ -108,7 +111,6 @@ export async function applyJob(client: GridClient, job: JobSummary, folder: stri
             after,
             report: { shard, input },
             movedTo: versionOf(after).endsWith(` ${hashAt(path)}`) ? undefined : places.get(hashAt(path)),
-            omitsWrites: isEmpty(inputAt(path)) ? undefined : omitsWrites,
           });
         };
         for (const entry of entries) {
@@ -131,11 +133,16 @@ export async function applyJob(client: GridClient, job: JobSummary, folder: stri
         for (const path of deleted) add(path);
       }
     }
-    refused.push(...(await unsentDeletions(client, job.id, origin?.root ?? folder, folder, all)));
+    const record = await client.watchRecord(job.id);
+    refused.push(...unsentDeletions(record, origin?.root ?? folder, folder, all));
     const settled = settleLinks(links, all, folder, refused);
     const { changes, conflicts } = combine(all, modes, new Set([...links.keys(), ...refused.map(({ path }) => path)]));
     const combined = new Set([...settled, ...changes.map(({ path }) => path)]);
-    const stage = async (merged: readonly Change[]) => new Map(filesOf(merged).map(({ path, part }) => [path, stagedFiles[part] ?? '']));
+    let formerVersions: string | undefined;
+    async function stage(merged: readonly Change[]): Promise<Map<string, string>> {
+      formerVersions = keepFormerVersions(folder, job.id, endangered(merged, all, mayHaveDiscarded(record)));
+      return new Map(filesOf(merged).map(({ path, part }) => [path, stagedFiles[part] ?? '']));
+    }
     let written: readonly Change[] = [];
     const source: ChangeSource = {
       side: 'job',
@@ -166,7 +173,7 @@ export async function applyJob(client: GridClient, job: JobSummary, folder: stri
       rememberAppliedJob(job.id, { folder, writer: job.id, paths: [...new Set([...done, ...made.map(({ path }) => path)])] });
       return outcome;
     }, signal);
-    return { ...applied, refused: [...applied.refused, ...refused, ...conflicts] };
+    return { ...applied, refused: [...applied.refused, ...refused, ...conflicts], formerVersions };
   } finally {
     await staging.removeLarge();
     await staging.remove();
@@ -174,17 +181,17 @@ export async function applyJob(client: GridClient, job: JobSummary, folder: stri
 }
 
 /** No result has these deletions, and a machine's record alone must not delete a file. `root` is the folder that the job was submitted from. */
-async function unsentDeletions(client: GridClient, job: string, root: string, folder: string, all: readonly Change[]): Promise<Refusal[]> {
+function unsentDeletions({ observations }: JobWatchRecord, root: string, folder: string, all: readonly Change[]): Refusal[] {
   const written = new Set(all.map(({ path }) => path));
   const disk = new LocalDisk(folder);
-  return (await client.watchRecord(job)).observations.flatMap(({ kind, subject, detail }) => {
+  return observations.flatMap(({ kind, subject, detail }) => {
     if (kind !== 'deleted' || detail === 'overwritten') return [];
     const path = pathBelow(root, resolve(root, subject)) ?? subject;
     const why = isAbsolute(path)
-      ? 'is outside the project. Delete it yourself'
-      : 'was not sent. Delete it yourself, or send it with --input';
+      ? 'or replaced it, but it is outside the project, where --apply changes nothing'
+      : 'it, but it was not sent. Delete it yourself, or send it with --input';
     const isKept = !written.has(path) && typeof disk.entryAt(resolve(folder, path)) === 'object';
-    return isKept ? { path, reason: `the command deleted it, but it ${why}` } : [];
+    return isKept ? { path, reason: `the command deleted ${why}` } : [];
   });
 }
 
@@ -194,8 +201,14 @@ function isOuterLink(sent: Entry | undefined, location: string): boolean {
   return resolve(location, '..', sent.target) === ifPossible(() => resolve(location, '..', readlinkSync(location)));
 }
 
-function isEmpty(input: Entry | undefined): boolean {
-  return input?.type === 'file' && input.size === 0;
+/** The files whose contents these changes destroy, if a shard may have put those elsewhere. A record knows nothing of a change of type. */
+function endangered(changes: readonly Change[], all: readonly ShardChange[], hasDiscarded: boolean): string[] {
+  const moved = new Set(all.flatMap(({ path, movedTo }) => (movedTo === undefined ? [] : path)));
+  return changes.flatMap(({ path, before: [before = ''], after }) => {
+    const isDoubtful = hasDiscarded || (after !== undefined && after.type !== 'file');
+    const isSame = after?.type === 'file' && before.endsWith(after.sha256);
+    return isDoubtful && /^(file|executable) /.test(before) && !isSame && !moved.has(path) ? path : [];
+  });
 }
 
 /** Two such changes with equal contents may be two appends. */
@@ -234,16 +247,11 @@ function settleLinks(links: ReadonlyMap<string, Item>, all: readonly ShardChange
 function unsafeChanges(all: readonly ShardChange[], applied: ReadonlySet<string>): Refusal[] {
   const incomplete = new Set(all.flatMap(({ path, report }) => (applied.has(path) ? [] : report.shard)));
   const created = new Set(all.flatMap(({ path, before }) => (before[0] === ABSENT ? path : [])));
-  return all.flatMap(({ path, before: [before], after, movedTo = '', omitsWrites, report }) => {
+  return all.flatMap(({ path, before: [before], after, movedTo = '', report }) => {
     const isLost = before !== FOLDER && (after === undefined || movedTo !== '');
     const isMoved = applied.has(movedTo) && (created.has(movedTo) || !incomplete.has(report.shard));
     if (!isLost || isMoved || !applied.has(path)) return [];
     const deleted = `${shardLabel(report)} ${after === undefined ? 'deleted' : 'replaced'} it, but`;
-    if (omitsWrites)
-      return {
-        path,
-        reason: `${deleted} wrote files in a cache, outside the project or outside --output. If those do not hold its contents, delete it yourself. Otherwise write them to the project, and name them if you use --output`,
-      };
     return incomplete.has(report.shard) ? { path, reason: `${deleted} some of its other changes were not applied` } : [];
   });
 }

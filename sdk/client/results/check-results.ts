@@ -124,7 +124,7 @@ export class ResultsCheck {
   }
 
   async #files(saved: RecordedShard, signed: ObjectRef | undefined, unverified: true | undefined): Promise<ReceiptCheck | null> {
-    const { shard, files = [], links = [], folders = [], deleted = [], omitsWrites } = saved;
+    const { shard, files = [], links = [], folders = [], deleted = [] } = saved;
     const gone = new Set(saved.gone);
     const all = [...files, ...links, ...folders];
     const present = all.filter(({ savedAs }) => !gone.has(savedAs)).map(({ savedAs }) => savedAs);
@@ -164,7 +164,7 @@ export class ResultsCheck {
       ...files.map((file) => ({ type: 'file', ...file }) as const),
       ...links.map((link) => ({ type: 'link', ...link }) as const),
       ...folders.map((folder) => ({ type: 'folder', ...folder }) as const),
-      ...deleted.map((name) => ({ type: 'deleted', path: name, omitsWrites }) as const),
+      ...deleted.map((name) => ({ type: 'deleted', path: name }) as const),
     ]);
     let reading = 'shards.json';
     try {

@@ -53,6 +53,5 @@ export const SavedShard = z.object({
   links: z.array(Place.extend({ target: z.string() })).optional(),
   folders: z.array(Place.extend({ mode: Mode })).optional(),
   deleted: z.array(SafePath).optional(),
-  omitsWrites: z.literal(true).optional(),
 });
 export type SavedShard = z.infer<typeof SavedShard>;

@@ -93,7 +93,7 @@ export async function stageFiles(report: AcceptedShard, open: OpenOutput, stage:
         if (file.mode !== undefined) chmodSync(file.staged, file.mode);
       }
       await reader.finish();
-      return { entries, deleted: reader.deleted, omitsWrites: reader.omitsWrites };
+      return { entries, deleted: reader.deleted };
     });
   } catch (cause) {
     if (!(cause instanceof FileSetError)) throw cause;

@@ -32,6 +32,8 @@ export interface AppliedChanges {
   readonly hidden: readonly string[];
   readonly refused: readonly { readonly path: string; readonly reason: string }[];
   readonly failed: readonly { readonly path: string; readonly reason: string }[];
+  /** For a job whose results may leave out a written file: the folder that keeps the deleted and replaced files. */
+  readonly formerVersions?: string | undefined;
 }
 
 /** The changes of a session or a job. */

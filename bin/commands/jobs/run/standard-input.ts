@@ -52,7 +52,7 @@ function refuseUnwatchedInput(): void {
   process.stdin.on('error', () => {});
   process.stdin.once('data', () => {
     note(`error: ${problem}: ${fix}`);
-    process.exitCode = EXIT.failed;
+    process.exit(EXIT.failed);
   });
   process.stdin.unref();
 }

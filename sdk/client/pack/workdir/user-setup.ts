@@ -44,3 +44,8 @@ export function excludeFilesOf(top: string, isLinked: boolean): string[] {
 export function trackedIn(folder: string): string[] {
   return askGit(folder, 'ls-files', '-z').split('\0').slice(0, -1);
 }
+
+/** The paths of the files and folders in all commits of a repository. */
+export function committedIn(repository: string): string[] {
+  return [...new Set(askGit(repository, 'rev-list', '--all', '--objects').match(/(?<=^\w+ ).+/gm))];
+}

@@ -30,9 +30,7 @@ const DELETED_D = { d: 'deleted', 'd/deep': 'deleted', 'd/deep/y': 'deleted', 'd
 function readChanges(bytes: Buffer): Promise<Record<string, string>> {
   return readFileSet([bytes], async (reader) => {
     expect(outputsProblem(reader, bytes.length)).toBeNull();
-    const changes = Object.fromEntries(
-      reader.deleted.map((name) => [name, reader.omitsWrites ? 'deleted, with omitted writes' : 'deleted']),
-    );
+    const changes = Object.fromEntries(reader.deleted.map((name) => [name, 'deleted']));
     for (const entry of reader.entries) {
       const mode = entry.type === 'link' ? undefined : (entry.mode ?? (entry.type === 'file' && entry.executable ? 0o755 : undefined));
       const what = entry.type === 'file' ? await text(reader.contents(entry)) : entry.type === 'link' ? `-> ${entry.target}` : 'folder';
@@ -72,9 +70,14 @@ describe.each([
       warn: ({ text }) => notes.push(text),
     });
     const facts = {};
+    let hasDiscarded = false;
+    for (const key of ['collect', 'collectChanges'] as const) {
+      const collect = process[key];
+      process[key] &&= (files, collecting) => collect(files, { ...collecting, discards: () => (hasDiscarded = true) });
+    }
     const { result, stderr } = await run({ outputPath, attachmentPath, process, explain: (more) => Object.assign(facts, more) });
     const file = result.ok ? (outputs ? outputPath : attachmentPath) : failedPath;
-    return { result, stderr, facts, notes, bytes: existsSync(file) ? readFileSync(file) : undefined };
+    return { result, stderr, facts, notes, hasDiscarded, bytes: existsSync(file) ? readFileSync(file) : undefined };
   }
 
   async function changesOf(script: string, outputs?: string[]): Promise<Record<string, string> | undefined> {
@@ -90,10 +93,6 @@ describe.each([
     ['printf d >> a.txt; printf MINE > in/own', { 'a.txt': 'abcd', 'in/own': 'MINE' }],
     [`printf x 1<> a.txt; printf y 1<> in/own; touch -d @${FILE_TIME} a.txt in/own`, { 'a.txt': 'xbc', 'in/own': 'yine' }],
     ['mv a.txt b.txt', { 'a.txt': 'deleted', 'b.txt': 'abc' }],
-    ['mkdir .cache; mv a.txt .cache', { 'a.txt': 'deleted, with omitted writes' }],
-    ['mv e "$TMPDIR/"', { e: 'deleted, with omitted writes', 'e/x': 'deleted, with omitted writes' }],
-    ['mkdir -p ~/.npm/_logs; echo 1 > ~/.npm/_logs/debug.log; rm a.txt', { 'a.txt': 'deleted' }],
-    ['mkdir __pycache__; : > __pycache__/m.pyc; rm a.txt', { 'a.txt': 'deleted' }],
     ['rm in/own', { 'in/own': 'deleted' }],
     ['rm -r d empty l', { ...DELETED_D, empty: 'deleted', l: 'deleted' }],
     ['rm -r d; mkdir d', { 'd/deep': 'deleted', 'd/deep/y': 'deleted', 'd/x': 'deleted' }],
@@ -119,7 +118,19 @@ describe.each([
 
   it.runIf(runs)('are narrowed by patterns, which also reach into caches', async () => {
     const script = 'rm a.txt d/x; : > b.txt; : > log; mkdir t; : > t/CACHEDIR.TAG; : > t/app';
-    expect(await changesOf(script, ['*.txt', 't/app'])).toEqual({ 'a.txt': 'deleted, with omitted writes', 'b.txt': '', 't/app': '' });
+    expect(await changesOf(script, ['*.txt', 't/app'])).toEqual({ 'a.txt': 'deleted', 'b.txt': '', 't/app': '' });
+  });
+
+  it.runIf(runs).each<[string, boolean, string[]?]>([
+    ['mkdir .cache; mv a.txt .cache', true],
+    ['mv e "$TMPDIR/"', true],
+    ['gzip < a.txt > "$TMPDIR/old"; : > a.txt', true],
+    ['mv a.txt a.1; touch a.txt', true, ['*.txt']],
+    ['echo 1 > "$TMPDIR/log"; : > new', false],
+    ['mkdir -p ~/.npm/_logs; echo 1 > ~/.npm/_logs/debug.log; rm a.txt', false],
+    ['mkdir __pycache__; : > __pycache__/m.pyc; rm a.txt', false],
+  ])('may leave out the former contents of an input after `%s`: %s', async (script, expected, outputs) => {
+    expect(await attempt(script, outputs)).toMatchObject({ result: { ok: true }, hasDiscarded: expected });
   });
 
   it.runIf(runs)('name the caches that were written to, except bytecode', async () => {

@@ -21,6 +21,7 @@ it.each([
   ['lib', '/home/ana/.local/lib/a.so', false],
   ['*.db', '/opt/data/share/a.db', true],
   ['bin', '/opt/tool/1.2/bin/tool', false],
+  ['**/private/**', '/mnt/lab/private/a', true],
   ['*.db', '/library/a.db', true],
   ['*.db', '/var/lib/app/a.db', true],
   ['*.db', '/usr/local/data/a.db', true],
