@@ -84,7 +84,7 @@ export async function collectPartialOutputs(collection: Collection): Promise<voi
 }
 
 async function findAll(collection: Collection, refuse: Refuse): Promise<Found[]> {
-  const { capture, outside, isPartial } = collection;
+  const { capture, outside, isPartial, discards } = collection;
   const all: Found[] = [];
   let isIncomplete = false;
   for (const { search, prefix } of capture ? capturedSearches(collection, capture, outside) : [{ search: collection, prefix: '' }]) {
@@ -101,7 +101,7 @@ async function findAll(collection: Collection, refuse: Refuse): Promise<Found[]>
       else refuse(entry.path, `cannot be collected, because ${problem}`, 'rename it');
     }
   }
-  if (all.some(replacesInput) && (isIncomplete || (await hasOuterLeftovers(collection, all)))) collection.discards?.();
+  if (discards && all.some(replacesInput) && (isIncomplete || (await hasOuterLeftovers(collection, all)))) discards();
   return all;
 }
 

@@ -3,7 +3,7 @@ import { type Dirent, lstatSync, readdirSync, readlinkSync, type Stats } from 'n
 import { readdir } from 'node:fs/promises';
 import path from 'node:path';
 
-import type { Layer } from '#agent/drivers/driver.ts';
+import type { Collecting, Layer } from '#agent/drivers/driver.ts';
 import { CACHE_TAGS } from '#agent/drivers/process/working-directory.ts';
 import { isStandIn, type TreeFiles } from '#agent/sandbox/process-tree.ts';
 import { STAND_INS } from '#contract/environments/capture.ts';
@@ -24,7 +24,7 @@ import { resolveLink } from './resolve-link.ts';
 const CACHE_NAMES = new Set(['__pycache__', '.cache', '.gradle', PROJECT_FOLDER]);
 const SMALL_FOLDER_BYTES = 4096;
 
-export interface Search extends Pick<TreeFiles, 'workdir' | 'seenAs' | 'changes' | 'readyMs'> {
+export interface Search extends Pick<TreeFiles, 'workdir' | 'seenAs' | 'changes' | 'readyMs'>, Pick<Collecting, 'discards'> {
   /** What the working directory started with. No process writes to it any more. */
   readonly layers: readonly Layer[];
   /** Left out: all changes. */
@@ -106,7 +106,7 @@ export async function findOutputs(search: Search, refuse: Refuse): Promise<Findi
   const hasOnlyOverlay = changes !== undefined && captured === undefined && !layers.some(({ isOwn }) => isOwn);
   if (patterns === undefined && hasOnlyOverlay && readdirSync(changes).length === 0) return { found: [], missing: [], caches: [] };
   const { found, missing, caches } = await new OutputFinder(search, refuse).find();
-  const hasReplaced = found.some(replacesInput);
+  const hasReplaced = search.discards !== undefined && found.some(replacesInput);
   if (!hasReplaced && caches.length === 0) return { found, missing, caches };
   const omitted = await omittedWrites({ ...search, patterns: hasReplaced ? undefined : caches.map(escapeGlob) }, found);
   return {

@@ -217,8 +217,8 @@ export interface Collecting {
   readonly note: (text: string) => void;
   /** The files exceed the output limit, and need this many bytes. */
   readonly tooLarge: (bytes: number) => void;
-  /** The former contents of a deleted or changed input may be in a file that is left out. */
-  readonly discards: () => void;
+  /** The former contents of a deleted or changed input may be in a file that is left out. Absent if no record would report that. */
+  readonly discards?: (() => void) | undefined;
   readonly warn: (warning: ShardWarning) => void;
 }
 

@@ -20,7 +20,7 @@ async function simulate({ process, signal }: PreparedAttempt, parent: string): P
   await sleep(Math.max(0, startedAt + 1_000 * Number(seconds) - Date.now()), undefined, { signal });
   const ignore = (): void => undefined;
   const files = { workdir: workdir.path, tmp: workdir.path, movable: workdir.path };
-  const reason = await process.collect(files, { note: ignore, tooLarge: ignore, discards: ignore, warn: ignore });
+  const reason = await process.collect(files, { note: ignore, tooLarge: ignore, warn: ignore });
   return reason === null ? { ok: true, seconds: (Date.now() - startedAt) / 1_000 } : { ok: false, reason };
 }
 

@@ -2,7 +2,7 @@ import { z } from 'zod';
 
 /**
  * What a sandbox observed of a command (decision 0113). It is not signed, and its machine may lie, so it may only cause a message, mark
- * a captured shard, and choose the shard of a trial.
+ * a captured shard, choose the shard of a trial, and make `--apply` keep former files.
  *
  * A path is relative if it is in the working directory, which is `.`. It starts with `~` if it is in the home folder, which is also /tmp.
  * Other paths are absolute, and because the working directory is /work, `/x` also stands for `../x`.

@@ -110,6 +110,32 @@ it('--apply says that it has not moved a file outside the project', async () => 
   expect([run.code, run.stderr]).toEqual([1, expect.stringMatching(/data\/z was not applied.*outside the project/)]);
 });
 
+it('--apply keeps no file behind a link', async () => {
+  const { shell } = await home({ 'project/a.txt': 'precious', 'other/.gitignore': 'mine' });
+  const run = await shell('ln -s ../other .corpgrid-replaced-by-apply; corpgrid run --apply -- mv a.txt /tmp/');
+  expect([run.code === 0, (await shell('cat a.txt; ls -A ../other; cat ../other/.gitignore')).stdout]).toEqual([
+    false,
+    'precious.gitignore\nmine',
+  ]);
+});
+
+it('a retry after --apply does not compare the applied shards again', async () => {
+  const { shell } = await home({ 'project/d/a/x': '1', 'project/d/b/x': '2', 'project/s.sh': 'test $1 = d/a && mv $1 $1.done' });
+  const [job] = (await shell("corpgrid run --each 'd/*/' --apply -- sh s.sh {file}")).jobs.slice(-1);
+  const retry = await shell(`echo 'mv $1 $1.done' > s.sh; corpgrid retry ${job} --failed --update && find d -type f | sort`);
+  expect(retry, retry.stderr).toMatchObject({ code: 0, stdout: 'd/a.done/x\nd/b.done/x\n' });
+});
+
+it('a work tree does not send the history of its excluded file, and an ordinary history needs no consent', async () => {
+  const { shell } = await home({ 'main/data/a.db': '1', 'main/.env.example': 'A=', 'main/token.py': '' });
+  const commit = 'git -c user.name=A -c user.email=a@example.com commit -qm';
+  await shell(`cd ../main; git init -q; git add .; ${commit} a; git rm -q token.py .env.example; ${commit} b; git worktree add -q ../tree`);
+  const run = (flags: string) => shell(`cd ../tree; corpgrid run ${flags} -- git log -1 --format=%s`);
+  expect(await run('--capture --exclude data/a.db')).toMatchObject({ stdout: '', stderr: expect.stringContaining('which has data/a.db') });
+  const plain = await shell('cd ../main; corpgrid run -- git log -1 --format=%s');
+  expect(plain, plain.stderr).toMatchObject({ code: 0, stdout: 'b\n' });
+});
+
 it('the advice for hidden files completes a move', async () => {
   const { shell } = await home({ 'project/d/a/x': '1', 'project/d/a/.meta': '2', 'project/d/b/x': '3' });
   const [job] = (await shell("corpgrid run --each 'd/*/' --apply -- mv {file} {file}.done")).jobs.slice(-1);
@@ -123,6 +149,7 @@ it.for([
   ['echo 1 > patients.db', '--exclude patients.db', 'patients.db'],
   [`echo ${TOKEN.trim()} > settings.py`, '', 'settings.py'],
   ['echo key > id_rsa; git add .; git commit -qm key; git rm -q id_rsa', '', 'id_rsa'],
+  ['git add .; git commit -qm a; echo A=1 > .env.local; git add .; git commit -qm b; git reset -q --hard HEAD~; : > b', '', '.env.local'],
 ])('a repair does not send git’s history unasked after `%s`', async ([change, flags, name]) => {
   const { shell } = await home({ 'project/a.txt': '' });
   const author = 'export GIT_{AUTHOR,COMMITTER}_NAME=A GIT_{AUTHOR,COMMITTER}_EMAIL=a@example.com';

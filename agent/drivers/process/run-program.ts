@@ -375,7 +375,12 @@ async function collect({ tree, linked }: BorrowedSandbox, request: PreparedAttem
   if (process?.collect !== undefined) unlinkSync(outputPath);
   const tooLarge = (bytes: number): void => explain?.(exceeded('outputMiB', limits.outputMiB, Math.ceil(bytes / MIB)));
   try {
-    const collecting = { note: noteWriterFor(request), tooLarge, discards, warn: (warning: ShardWarning) => warn(request, warning) };
+    const collecting = {
+      note: noteWriterFor(request),
+      tooLarge,
+      discards: process?.record && discards,
+      warn: (warning: ShardWarning) => warn(request, warning),
+    };
     return (await (process?.collect ?? process?.collectChanges)?.({ ...tree.files(), linked }, collecting)) ?? null;
   } catch (error) {
     const { code, message } = error as NodeJS.ErrnoException;

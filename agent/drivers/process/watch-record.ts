@@ -64,7 +64,9 @@ function recordOf(observed: readonly Observed[], borrowed: BorrowedSandbox, requ
   const { captured } = borrowed;
   const observations = captured?.known
     ? checkedObservations(observed, borrowed, { ...captured.known, view: captured.view }, request)
-    : observed.map((each) => (['seconds', 'unread'].includes(each.kind) ? undefined : observationOf(each, borrowed, request, isCaptured)));
+    : observed.map((each) =>
+        ['seconds', 'unread', 'discarded'].includes(each.kind) ? undefined : observationOf(each, borrowed, request, isCaptured),
+      );
   const kept = new Map<string, Observation>();
   let room = MAX_RECORD_CHARACTERS - recordCharacters([TRUNCATED]);
   for (const observation of observations) {

@@ -68,7 +68,7 @@ export async function applyAndReport(
   if (formerVersions !== undefined)
     note(
       onOneLine(
-        `the former files are kept in ${formerVersions}, because a shard’s copies in caches, outside the project or outside --output do not arrive`,
+        `the former files are kept in ${formerVersions}, because a shard may have put their contents in a cache, outside the project or outside --output. If none did, delete that folder`,
       ),
     );
   const toReplace = (name: string): string =>

@@ -6,7 +6,6 @@ import type { GridClient } from '../grid-client.ts';
 import { type Missed, printable } from '../missed/miss.ts';
 import type { JobOrigin } from '../pack/job-origin.ts';
 import { shardReportsOf } from '../results/fetch-results.ts';
-import { appliedOf } from '../sessions/applied-record.ts';
 import { rememberListing } from './capture-list.ts';
 import { ShardChecker } from './check-shards.ts';
 import { type CheckedShard, type Difference, isRemarkable } from './checked-shard.ts';
@@ -23,8 +22,6 @@ export async function checkJob(
 ): Promise<{ record: JobWatchRecord; shards: CheckedShard[] }> {
   const record = given ?? (await retrying(() => client.watchRecord(job.id, signal), signal));
   if (record.observations.some(({ kind }) => kind === 'listed')) rememberListing(origin.root, origin.command);
-  // `--apply` has checked the job, and has then changed the disk.
-  if (appliedOf(job.id)?.writer === job.id) return { record, shards: [] };
   // The merged record shows at once that most jobs have missed nothing. An input that has moved is compared for each shard.
   if (origin.moved.length + checkMerged(record, origin).length === 0) return { record, shards: [] };
   const checker = new ShardChecker(origin);

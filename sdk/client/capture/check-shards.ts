@@ -18,7 +18,7 @@ import { isProgramPath, mayAnswer, programOnPath, systemModules } from '../misse
 import { UsedSources } from '../missed/used-sources.ts';
 import { pathBelow } from '../pack/find-inputs.ts';
 import type { JobOrigin } from '../pack/job-origin.ts';
-import { productsIn } from '../sessions/applied-record.ts';
+import { appliedOf, productsIn } from '../sessions/applied-record.ts';
 import { type CheckedShard, type Difference, isRemarkable, REPAIRABLE } from './checked-shard.ts';
 import { besideOriginal, movedFile } from './moved-files.ts';
 import { SecretFiles } from './secret-files.ts';
@@ -29,7 +29,7 @@ import { isOrdinary, UserDisk } from './user-disk.ts';
  * outside the job's scope (decision 0113).
  */
 
-type CheckedReport = Pick<ShardReport, 'shard' | 'seconds' | 'output' | 'device'>;
+type CheckedReport = Pick<ShardReport, 'shard' | 'seconds' | 'output' | 'device' | 'inheritedFrom'>;
 
 /** `remote`: the path is on a network drive. `silent`: the standard input has had neither data nor an end. `saved`: the file is newer than the job. */
 const UNCOMPARED = ['remote', 'silent', 'saved'] as const;
@@ -73,16 +73,22 @@ export class ShardChecker {
     signal?: AbortSignal,
   ): Promise<CheckedShard[]> {
     const checked: CheckedShard[] = [];
+    // `--apply` has checked such shards, and has then changed the disk.
+    const applied = appliedOf(job);
+    const isApplied = ({ inheritedFrom }: CheckedReport): boolean =>
+      applied !== undefined && (applied.writer === job || inheritedFrom !== undefined);
     for (let at = 0; at < reports.length; at += RECORD_PAGE_SHARDS) {
       const page = reports.slice(at, at + RECORD_PAGE_SHARDS);
       const records = await retrying(() => client.shardRecords(job, page[0]?.shard ?? 0, signal), signal);
       checked.push(
-        ...page.map((report) =>
-          this.check(
-            report,
-            records.filter(({ shard }) => shard === report.shard),
+        ...page
+          .filter((report) => !isApplied(report))
+          .map((report) =>
+            this.check(
+              report,
+              records.filter(({ shard }) => shard === report.shard),
+            ),
           ),
-        ),
       );
     }
     return checked.filter(isRemarkable);
@@ -168,8 +174,8 @@ export class ShardChecker {
     const exclusion = this.disk.excluded.matchOf(named);
     const isDoubtful = exclusion === 'name' && kind === 'missing' && counts(named, this.#origin, this.#home);
     if (exclusion !== undefined) return isDoubtful && this.disk.find(named) !== undefined ? differenceAt('excluded', named) : undefined;
-    const inProject = kind === 'missing' ? this.#nameInProject(named) : undefined;
-    if (inProject !== undefined && this.#secrets.hasAt(named)) return differenceAt('secret', inProject);
+    const inProject = kind === 'missing' && this.disk.find(named) && this.#secrets.hasAt(named) ? this.#nameInProject(named) : undefined;
+    if (inProject !== undefined) return differenceAt('secret', inProject);
     return kind === 'unsent' || counts(named, this.#origin, this.#home) ? this.#compareEntry(kind, named, detail) : undefined;
   }
 

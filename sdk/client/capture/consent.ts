@@ -3,18 +3,16 @@ import path from 'node:path';
 import { GridError } from '#runtime/errors.ts';
 import { parentsOf } from '#runtime/files/relative-path.ts';
 
-import { isPackageSource, isSecretName, isSecretPath } from '../file-rules/secrets.ts';
 import { INSTALLED } from '../missed/counted-paths.ts';
-import { listed } from '../pack/amounts.ts';
+import { counted, listed } from '../pack/amounts.ts';
 import { pathBelow } from '../pack/find-inputs.ts';
-import { REASONS } from '../pack/left-out.ts';
 import { isFolder } from '../pack/walk-files.ts';
-import { committedIn } from '../pack/workdir/user-setup.ts';
 import type { CaptureBase } from './capture-base.ts';
 import { cacheName, EMPTY_LIST, readCaptureList, writeCaptureList } from './capture-list.ts';
 import { groupOf, shortPath } from './capture-summary.ts';
 import { CapturedFiles } from './captured-files.ts';
 import type { CheckedShard, Difference } from './checked-shard.ts';
+import { repositoriesOf, withheldIn } from './git-history.ts';
 
 /** Asks before a repair sends what may be private, or what only a machine has named. */
 
@@ -80,38 +78,15 @@ export async function withMissed(files: CapturedFiles, marked: readonly CheckedS
   });
 }
 
-const GIT_OBJECT = /^((.*)\/\.git(?:\/.*)?)\/objects\//;
-
-/** Git's objects have the contents of every committed file, also of those that are withheld. @throws GridError unless the user agrees */
+/** @throws GridError if these files have git objects with withheld contents, unless the user agrees */
 export async function confirmHistory({ base, tree }: CapturedFiles): Promise<void> {
-  const { packing, workdir, disk, secrets } = base;
-  const objects = [...tree.files.keys()].filter((location) => !secrets.isNamed(location)).map((location) => GIT_OBJECT.exec(location));
-  const repositories = new Map(objects.flatMap((found) => (found === null ? [] : [[found[1] ?? '', found[2] ?? ''] as const])));
-  const withheld = new Set(
-    packing.leftOut.flatMap(({ path: name, reason }) => (reason === REASONS.secret ? path.join(workdir, name) : [])),
-  );
-  function isWithheld(location: string): boolean {
-    if (disk.excluded.has(location) || withheld.has(location)) return true;
-    if (!isSecretPath(location) || secrets.isNamed(location) || isPackageSource(location)) return false;
-    return disk.find(location) === undefined ? isSecretName(location) : secrets.hasAt(location);
-  }
-  for (const [repository, top] of repositories) {
-    const all = new Set(
-      committedIn(repository)
-        .map((name) => path.join(top, name))
-        .filter(isWithheld),
-    );
-    const names = [...all].filter((location) => !all.has(path.dirname(location))).map((location) => shortPath(location, base.capture));
-    const reason = `The command reads git’s history, which has files that are excluded or look secret`;
-    if (
-      (await agrees(
-        base,
-        names.map((name) => `the history of ${name}`),
-        reason,
-      )) === true
-    )
-      continue;
-    const consent = `add --input ${shortPath(`${top}/.git`, base.capture)} to send it, or hide that folder with --exclude`;
-    throw new GridError('CONFLICT', `the command reads git’s history, which has ${listed(names)}; ${consent}`);
+  for (const repository of repositoriesOf([...tree.files.keys()].filter((location) => !base.secrets.isNamed(location)))) {
+    const folder = shortPath(repository, base.capture);
+    const names = withheldIn(repository, base)?.map((location) => shortPath(location, base.capture)) ?? ['files that git cannot list'];
+    // A further such file needs a new consent.
+    const consent = names.length === 0 ? [] : [`${folder} with ${counted(names.length, 'excluded or secret-looking file')}`];
+    if ((await agrees(base, consent, `Git’s history has ${listed(names)}`)) === true) continue;
+    const fix = `add --input ${folder} to send it, agree on a terminal, or hide that folder with --exclude`;
+    throw new GridError('CONFLICT', `the command reads git’s history, which has ${listed(names)}; ${fix}`);
   }
 }

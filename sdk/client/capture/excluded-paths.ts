@@ -59,7 +59,7 @@ export class ExcludedPaths {
     return this.matchOf(location) !== undefined;
   }
 
-  /** `name`: only a pattern without a slash matches it, outside the project, where the user may not have meant it. */
+  /** `name`: only a pattern for any depth matches it, outside the project, where the user may not have meant it. */
   matchOf(location: string): 'path' | 'name' | undefined {
     if (this.#isEmpty) return undefined;
     const suffix = isFolder(location) ? '/' : '';

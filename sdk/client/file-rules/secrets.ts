@@ -36,7 +36,9 @@ export function isSecretPath(path: string): boolean {
 
 /** Like `isSecretPath`, but a word such as "token" counts only for a file of settings, and an example of variables does not. */
 export function isSecretName(path: string): boolean {
-  return MAYBE_SECRET_FILE.test(path) || isSecretFile(path, '') || /(^|\/)\.env$/.test(path);
+  return (
+    MAYBE_SECRET_FILE.test(path) || isSecretFile(path, '') || (VARIABLES_FILE.test(path) && !/example|sample|template|dist$/i.test(path))
+  );
 }
 
 /** Whether a file belongs to an installed package, such as one in `node_modules`. Its keys are public examples. */

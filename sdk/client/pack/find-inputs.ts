@@ -50,6 +50,9 @@ export function withRealPatterns(root: string, patterns: readonly string[]): str
   });
 }
 
+/** macOS has these folders behind links. */
+const asTyped = (real: string): string => real.replace(/^\/private(?=\/(tmp|var|etc)\/)/, '');
+
 /** A link must not send what `exclude` hides, and a job cannot do without its inputs. @throws GridError BAD_SPEC */
 export function refuseExcludedTargets(packing: Packing, files: Iterable<Pick<FoundFile, 'path' | 'location'>>): void {
   if (!packing.options.exclude?.length) return;
@@ -62,7 +65,7 @@ export function refuseExcludedTargets(packing: Packing, files: Iterable<Pick<Fou
     const end = isFolder(real) ? '/' : '';
     for (const alias of aliasesOf(ifPossible(() => realpathSync(placed)) === real ? placed : location, real)) {
       const inside = pathBelow(root, alias);
-      const isNamed = inside === null && matchesAnywhere(path.relative(root, alias).replaceAll(path.sep, '/') + end);
+      const isNamed = inside === null && matchesAnywhere(path.relative(asTyped(root), asTyped(alias)).replaceAll(path.sep, '/') + end);
       if (!isNamed && !packing.excludes((inside || name) + end, alias)) continue;
       const fix = `${isNamed ? 'start that pattern with / to exclude only in the project' : 'remove or narrow that exclusion to send it'}, or exclude ${name} too`;
       throw new GridError(

@@ -187,11 +187,11 @@ function unsentDeletions({ observations }: JobWatchRecord, root: string, folder:
   return observations.flatMap(({ kind, subject, detail }) => {
     if (kind !== 'deleted' || detail === 'overwritten') return [];
     const path = pathBelow(root, resolve(root, subject)) ?? subject;
-    const why = isAbsolute(path)
-      ? 'or replaced it, but it is outside the project, where --apply changes nothing'
-      : 'it, but it was not sent. Delete it yourself, or send it with --input';
+    const reason = isAbsolute(path)
+      ? 'the command deleted or replaced it, but it is outside the project, where --apply changes nothing'
+      : 'the command deleted it, but it was not sent. Delete it yourself, or send it with --input';
     const isKept = !written.has(path) && typeof disk.entryAt(resolve(folder, path)) === 'object';
-    return isKept ? { path, reason: `the command deleted ${why}` } : [];
+    return isKept ? { path, reason } : [];
   });
 }
 

@@ -100,7 +100,7 @@ export async function applyFrom(source: ChangeSource, folder: string, { hidden =
     throw new GridError('BAD_REQUEST', `${folder} belongs to Git`, { fix: 'use the project’s folder' });
   const { side, modes = new Map<Item, number>() } = source;
   // The submission has generated folders such as `.corpgrid-python`.
-  const own = source.changes.filter((change) => !change.path.startsWith('.corpgrid-'));
+  const own = source.changes.filter((change) => !change.path.toLowerCase().startsWith('.corpgrid-'));
   const refused = new Map(own.flatMap((change) => refusalOf(change) ?? []).map((refusal) => [refusal.path, refusal]));
   const safe = own.filter((change) => refusalOf(change) === undefined);
   let staging: string | undefined;

@@ -25,27 +25,22 @@ export function isPersonalFolder(folder: string): boolean {
   return names.some((name) => ifPossible(() => realpathSync(path.resolve(home(), name))) === folder);
 }
 
-/** Empty if git is not installed, or fails. */
-function askGit(folder: string, ...words: string[]): string {
+/** Undefined if git is not installed, or fails. */
+export function askGit(folder: string, ...words: string[]): string | undefined {
   // In a hook, these variables name another repository. A file system monitor is a program that the repository chooses.
-  const env = { ...process.env, GIT_DIR: undefined, GIT_WORK_TREE: undefined, GIT_INDEX_FILE: undefined };
+  const env = { ...process.env, GIT_DIR: undefined, GIT_WORK_TREE: undefined, GIT_INDEX_FILE: undefined, GIT_NO_LAZY_FETCH: '1' };
   const argv = ['-C', folder, '-c', 'core.fsmonitor=', ...words];
-  return ifPossible(() => execFileSync('git', argv, { env, encoding: 'utf8', stdio: 'pipe', maxBuffer: Infinity })) ?? '';
+  return ifPossible(() => execFileSync('git', argv, { env, encoding: 'utf8', stdio: 'pipe', maxBuffer: Infinity }));
 }
 
 /** The files with the ignore rules of a whole repository, weakest first. `isLinked`: its `.git` is a file, as in a worktree. */
 export function excludeFilesOf(top: string, isLinked: boolean): string[] {
-  const own = (isLinked && askGit(top, 'rev-parse', '--git-path', 'info/exclude').trimEnd()) || '.git/info/exclude';
-  const global = askGit(top, 'config', '--path', 'core.excludesFile').trimEnd() || configFile('git/ignore');
+  const own = (isLinked && askGit(top, 'rev-parse', '--git-path', 'info/exclude')?.trimEnd()) || '.git/info/exclude';
+  const global = askGit(top, 'config', '--path', 'core.excludesFile')?.trimEnd() || configFile('git/ignore');
   return [global, own].map((file) => path.resolve(top, file));
 }
 
 /** The paths below a folder of a repository that git tracks. */
 export function trackedIn(folder: string): string[] {
-  return askGit(folder, 'ls-files', '-z').split('\0').slice(0, -1);
-}
-
-/** The paths of the files and folders in all commits of a repository. */
-export function committedIn(repository: string): string[] {
-  return [...new Set(askGit(repository, 'rev-list', '--all', '--objects').match(/(?<=^\w+ ).+/gm))];
+  return askGit(folder, 'ls-files', '-z')?.split('\0').slice(0, -1) ?? [];
 }
