@@ -115,3 +115,23 @@ it('notices that Ollama has another model under the same name', async () => {
   await vi.waitUntil(() => timers.length > 0, 30_000);
   expect(offers.reports).toMatchObject([{ weights: 'digest 2' }]);
 });
+
+it('refuses a second upstream with the same model, and reports one that lists it later', async () => {
+  const listing = (id: string): Reply => json({ data: [{ id, max_model_len: 64 }] });
+  const replies = { '/v1/models': listing('b') };
+  const [first, second] = [await scriptedHttp({ '/v1/models': listing('a') }), await scriptedHttp(replies)];
+  const timers: (() => void)[] = [];
+  const host = { scheduler: { after: (_ms: number, run: () => void) => timers.push(run) } } as unknown as Host;
+  const log = logRecord();
+  const warn = vi.spyOn(log, 'warn');
+  async function followBoth(): Promise<void> {
+    const offers = new UpstreamOffers();
+    for (const { url } of [first, second]) await followUpstream(`${url}/v1`, { log }, host, offers);
+  }
+  await followBoth();
+  expect(warn).not.toHaveBeenCalled();
+  replies['/v1/models'] = listing('a');
+  timers.pop()?.();
+  await vi.waitUntil(() => warn.mock.calls.length > 0, 30_000);
+  await expect(followBoth()).rejects.toMatchObject({ code: 'BAD_CONFIGURATION', fix: expect.stringContaining('second agent') });
+});
