@@ -24,18 +24,18 @@ const SYSTEM_PATH = /(?<![\w/.])\/usr\/[^\s"'`\\:;,()|&<>]+/g;
 
 /**
  * A digest of the files from which a command may load weights on this machine: its inputs, environment and shared folders, the folders of
- * `--software`, and the paths below /usr that it names. It stays the same only while they do. Never rejects.
+ * `--software`, and the paths below /usr that it names. It stays the same only while they do. Undefined if the command may
+ * download others, or if they cannot be listed. Never rejects.
  */
-export async function stampFiles(owner: OwnerFolders, command: AttemptSpec): Promise<string> {
+export async function stampFiles(owner: OwnerFolders, command: AttemptSpec): Promise<string | undefined> {
   const { argv = [], env = {}, bundles = [], environment, access } = command.process ?? {};
   const { hosts = [], mounts = [] } = access ?? {};
+  if (hosts.length > 0) return undefined;
   const shared = owner.access?.folders.flatMap(({ name, path }) => (mounts.includes(name) ? path : [])) ?? [];
   const named = [...argv, ...Object.values(env)].join(' ').match(SYSTEM_PATH) ?? [];
   const hash = createHash('sha256').update(JSON.stringify([environment?.archive.sha256, bundles.map(({ body }) => body.sha256)]));
   const isListed = await list([...shared, ...(owner.software ?? []), '--', ...named], hash).catch(() => false);
-  // Downloads and unlisted files may differ in each attempt.
-  if (!isListed || hosts.length > 0) hash.update(JSON.stringify([command.job, command.fence]));
-  return hash.digest('hex').slice(0, 16);
+  return isListed ? hash.digest('hex').slice(0, 16) : undefined;
 }
 
 /** A child process reads the folders, because a network file system may hang. Returns whether it has listed all of them. */

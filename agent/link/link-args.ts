@@ -36,7 +36,7 @@ export interface LinkArgs {
   readonly capabilities: Capabilities;
   readonly upstreams?: UpstreamOffers | undefined;
   /** Identifies the files that the command of a model server may load now. */
-  readonly stampFiles?: ((command: AttemptSpec) => Promise<string>) | undefined;
+  readonly stampFiles?: ((command: AttemptSpec) => Promise<string | undefined>) | undefined;
   /** The vitals at the agent's start. */
   readonly vitals: Vitals;
   /** Reports later vitals, until the returned function is called. */

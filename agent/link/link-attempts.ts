@@ -348,7 +348,7 @@ export class LinkAttempts {
     };
     const release = (): void => this.release(command, SERVER_UNLOADED);
     const args = { job, command: process?.argv ?? [], host: modelArgs.host, offers, fail, release };
-    const stampFiles = async (): Promise<string> => (await this.#args.stampFiles?.(command)) ?? '';
+    const stampFiles = async (): Promise<string | undefined> => (await this.#args.stampFiles?.(command)) ?? '';
     return process?.server && new SandboxServer({ ...args, stampFiles, order: process.server });
   }
 

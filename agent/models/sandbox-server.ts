@@ -31,8 +31,8 @@ export interface SandboxServerArgs {
   readonly command: readonly string[];
   readonly host: Host;
   readonly offers: UpstreamOffers | undefined;
-  /** Identifies the files that the server may load now. */
-  readonly stampFiles: () => Promise<string>;
+  /** Identifies the files that the server may load now, unless they are unknown. */
+  readonly stampFiles: () => Promise<string | undefined>;
   /** These end the attempt, with and without a failure. */
   readonly fail: (reason: string) => void;
   readonly release: () => void;
@@ -98,9 +98,10 @@ export class SandboxServer {
   async #offerWhenReady(process: RunningProcess): Promise<void> {
     const { job, order, command, host, offers, stampFiles } = this.#args;
     const atStart = stampFiles();
-    let stamps: Promise<string[]> | undefined;
+    let stamp: Promise<string | undefined> | undefined;
     // The files may be replaced before the server reads them, so the first request of a batch stamps them again.
-    const files = async (): Promise<string> => (await (stamps ??= Promise.all([atStart, stampFiles()]))).join('');
+    const files = () => (stamp ??= Promise.all([atStart, stampFiles()]).then(([first, second]) => first && second && first + second));
+    const outages = { lastAt: host.clock.wall() };
     const startedAt = host.clock.now();
     if (process.sandbox?.()?.isProxyPort?.(order.port) === true)
       throw new Error(`the sandbox uses port ${order.port} for its network access: let the server listen on another`);
@@ -115,7 +116,7 @@ export class SandboxServer {
       if (Array.isArray(listed)) {
         const model = chooseModel(listed, order);
         const traits = model === undefined ? UNKNOWN_TRAITS : { ...model, sharesContext: sharesContext(model, command) };
-        const engine = this.#engineOf({ root, http, model: model?.id ?? order.serverModel, files }, traits);
+        const engine = this.#engineOf({ root, http, model: model?.id ?? order.serverModel, files, outages }, traits);
         this.#state = 'offered';
         return offers?.set(this, [{ name: order.model, ...termsOf(order.sha256, traits), replica: { job, startMs }, engine }]);
       }

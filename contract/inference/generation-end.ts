@@ -67,6 +67,10 @@ export const ServerSigns = z.strictObject({
     .strictObject({
       /** Comparable on one machine: the `system_fingerprint` and the `model` of its answer, and the stamp of a model server's files. */
       local: z.string().max(300),
+      /** Comparable on one machine, and unchanged by a restart or another build: that stamp, or else a hash of the weights' path. */
+      source: z.string().max(100).optional(),
+      /** Comparable between machines: the base name of that path. */
+      file: z.string().max(100).optional(),
       /** Comparable between machines: the `model` without its folder, and the `system_fingerprint` unless it names a build. */
       model: z.string().max(100).optional(),
       fingerprint: z.string().max(100).optional(),

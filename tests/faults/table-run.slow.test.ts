@@ -216,6 +216,23 @@ it.each(['model', 'system_fingerprint'])('an upstream whose answers change their
   expect(await corpgrid(...COMMAND, '--mixed-weights')).toMatchObject({ code: 0 });
 });
 
+it('an upstream that shows another file in a later run gives no mixed table with --same-weights', async () => {
+  const upstream = await echoUpstream(() => false);
+  Object.assign(upstream.card, { owned_by: 'vllm', root: '/v1/echo' });
+  const grid = await startTestGrid();
+  await grid.startAgent('a', { more: ['--upstream', upstream.url] });
+  await waitUntil('the model is offered', async () => (await grid.client.models()).length > 0);
+  const { corpgrid } = await userFolder(grid, { 'in.csv': 'id,Text\n1,early\n2,late\n' });
+  expect(await corpgrid(...COMMAND, '--limit', '1')).toMatchObject({ code: 0 });
+  Object.assign(upstream.card, { root: '/v2/echo' });
+  expect(await corpgrid(...COMMAND, '--same-weights')).toMatchObject({
+    code: 1,
+    stderr: expect.stringContaining('on a has loaded other files'),
+  });
+  expect(await corpgrid(...COMMAND, '--ask-again')).toMatchObject({ code: 0 });
+  expect(await corpgrid(...COMMAND, '--same-weights')).toMatchObject({ code: 0 });
+});
+
 it.each([
   [{ model: 'echo-1' }, { model: 'echo-2' }, 1],
   [{ system_fingerprint: 'fp_1' }, { system_fingerprint: 'fp_2' }, 1],
@@ -233,7 +250,10 @@ it.each([
   await grid.startAgent('b', { more: ['--upstream', second.url] });
   await waitUntil('both machines offer the model', async () => (await grid.client.models())[0]?.replicas.length === 2);
   await agent.kill();
-  expect(await run).toMatchObject({ code, stderr: expect.stringContaining(code === 0 ? '2 of 2 rows' : 'may have other weights') });
+  expect(await run).toMatchObject({
+    code,
+    stderr: expect.stringMatching(code === 0 ? /2 of 2 rows/ : /: [ab] has the .*, and [ab] has the /),
+  });
 });
 
 it('an answer under earlier settings does not get the fingerprint of the later ones', async () => {

@@ -43,6 +43,7 @@ export function fakeGrid(reply: (body: Body) => object = (body) => said(promptOf
       if (files[Number(id)] === undefined) throw new GridError('NOT_FOUND', `No file found with id '${id}'`);
       return new Response(files[Number(id)]);
     },
+    device: async (id) => ({ name: `gpu-${id}` }) as Awaited<ReturnType<TableHost['api']['device']>>,
     batches: async () => ({ data: batches.toReversed() }),
     async createBatch(order) {
       const open = { status: 'in_progress', errors: null, output_file_id: null, error_file_id: null, created_at: batches.length };

@@ -25,6 +25,8 @@ const Card = z.object({
   /** The context size in vLLM and SGLang. A LoRA adapter has none, and names its base model as `parent`. */
   max_model_len: Tokens,
   parent: z.string().optional().catch(undefined),
+  /** In vLLM, the folder or repository of the weights. In SGLang, only that of an adapter. */
+  root: z.string().optional().catch(undefined),
   /** The context size in OpenRouter and in Groq. */
   context_length: Tokens,
   context_window: Tokens,
@@ -54,6 +56,8 @@ const Props = z.object({
   eos_token: z.string().catch(''),
   modalities: z.object({ vision: z.boolean() }).optional(),
 });
+
+const Loaded = z.object({ model_path: z.string(), weight_version: z.string().optional().catch(undefined) });
 
 export interface ListedModel extends UpstreamTraits {
   readonly id: string;
@@ -109,16 +113,34 @@ export async function modelCards(http: HttpClient): Promise<Card[]> {
   return (await http.get('/models', ModelList, AbortSignal.timeout(QUERY_TIMEOUT_MS))).data;
 }
 
-/** What the server lists now about a model's weights. Undefined if it does not answer. */
-export async function listedWeights(
-  { http, root, model }: { readonly http: HttpClient; readonly root: HttpClient; readonly model: string | undefined },
-  kind: UpstreamTraits['kind'],
+export interface ShownWeights {
+  /** Their digest or size. */
+  readonly weights?: string | undefined;
+  /** From where the server has loaded them: the model, then its version or adapter. */
+  readonly paths?: readonly string[] | undefined;
+}
+
+/** What the server shows now of a model's weights. A field is undefined if it does not answer. */
+export async function shownWeights(
+  { http, root, model = '' }: { readonly http: HttpClient; readonly root: HttpClient; readonly model: string | undefined },
+  { kind, isRouted, weights }: UpstreamTraits,
   cancelled: AbortSignal,
-): Promise<string | undefined> {
+): Promise<ShownWeights> {
+  if (weights === undefined && (kind === 'ollama' || kind === 'other')) return {};
   const signal = AbortSignal.any([cancelled, AbortSignal.timeout(QUERY_TIMEOUT_MS)]);
-  if (kind === 'ollama') return ollamaDigest(root, model, signal).catch(() => undefined);
-  const list = await http.get('/models', ModelList, signal).catch(() => undefined);
-  return weightsOf(list?.data.find(({ id }) => id === model)?.meta);
+  if (kind === 'ollama') return { weights: await ollamaDigest(root, model, signal).catch(() => undefined) };
+  const loadedAt = (route: string) => root.get(route, Loaded, signal).catch(() => undefined);
+  async function loaded(): Promise<z.infer<typeof Loaded> | undefined> {
+    if (kind === 'sglang') return (await loadedAt('/model_info')) ?? loadedAt('/get_model_info');
+    if (kind !== 'llama-server') return undefined;
+    return loadedAt(isRouted ? `/props?model=${encodeURIComponent(model)}&autoload=false` : '/props');
+  }
+  const [list, info] = await Promise.all([http.get('/models', ModelList, signal).catch(() => undefined), loaded()]);
+  const card = list?.data.find(({ id }) => id === model);
+  if (card === undefined) return {};
+  const base = kind === 'vllm' ? list?.data.find(({ id }) => id === (card.parent ?? model))?.root : info?.model_path;
+  const additions = [info?.weight_version, card.parent && card.root].flatMap((part) => (part && part !== 'default' ? part : []));
+  return { weights: weightsOf(card.meta), paths: base ? [base, ...additions] : undefined };
 }
 
 /** Asks the server about its listed models. Ollama may load some of them for that. */

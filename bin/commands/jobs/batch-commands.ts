@@ -106,7 +106,7 @@ export function batchCommands(program: Command): void {
     .option('--same-weights', 'keep earlier answers without a question if the grid cannot identify the model’s weights')
     .option(
       '--mixed-weights',
-      'like --same-weights, also if a server restarted during a run, or its answers differ in model name or fingerprint',
+      'like --same-weights, also if a server restarted during a run, or the answers differ in files, model name or fingerprint',
     )
     .option('--ask-again', 'discard the earlier answers of these rows, also for later runs')
     .option('--limit <n>', 'ask only about the first rows')

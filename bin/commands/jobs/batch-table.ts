@@ -158,8 +158,9 @@ export async function runOnTable(options: TableOptions): Promise<void> {
 
 /** How the user continues this run, also without a terminal. */
 function repetition({ optionToContinue: needed }: TableRun, { askAgain, sameWeights, mixedWeights }: TableOptions): string {
-  const given = askAgain === true ? '--ask-again' : sameWeights === true ? '--same-weights' : undefined;
-  if (needed === given || (needed === '--same-weights' && given === undefined && mixedWeights === true)) return 'repeat this command';
+  const keeping = mixedWeights === true ? '--mixed-weights' : sameWeights === true ? '--same-weights' : undefined;
+  const given = askAgain === true ? '--ask-again' : keeping;
+  if (needed === given || (needed !== '--ask-again' && given === '--mixed-weights')) return 'repeat this command';
   if (needed === undefined) return `repeat this command without ${given}`;
   return `repeat this command with ${needed}${given === undefined ? '' : ` instead of ${given}`}`;
 }

@@ -21,12 +21,18 @@ export interface ResponseBody {
   readonly converted_logits?: true;
 }
 
-/** What may show that an answer has other weights than another. `local` and the times are comparable only on one device. */
-export interface ServerSigns {
+/** What may show that an answer has other weights than another, also of another run. `source` is comparable only on one device. */
+export interface WeightSigns {
   readonly device: string;
+  readonly source?: string | undefined;
+  readonly file?: string | undefined;
+  readonly model?: string | undefined;
+  readonly fingerprint?: string | undefined;
+}
+
+/** Also shows a restart on one device. */
+export interface ServerSigns extends WeightSigns {
   readonly local: string;
-  readonly model?: string;
-  readonly fingerprint?: string;
   readonly seen_at: number;
   readonly stopped_at: number;
 }

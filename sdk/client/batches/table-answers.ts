@@ -2,8 +2,9 @@ import type { Batch } from '../api/models.ts';
 import type { GridApi } from '../grid-api.ts';
 import { hasEnded } from './progress.ts';
 import { answerOf, type Question, type Questions } from './questions.ts';
-import { type Failure, failureOf, linesOfFile, type ResponseLine, type ServerSigns } from './responses.ts';
+import { type Failure, failureOf, linesOfFile, type ResponseLine, type ServerSigns, type WeightSigns } from './responses.ts';
 import type { StoredAnswers, TablePlan } from './table-plan.ts';
+import { differenceIn, distinctSigns, restartIn } from './weight-doubts.ts';
 
 export type Problem = Omit<Failure, 'where'>;
 
@@ -12,6 +13,9 @@ export type Requests = ReadonlyMap<string, readonly [row: number, question: Ques
 
 /** What a server has reported about its weights. Undefined agrees with any value. */
 type Weights = StoredAnswers['weights'];
+
+/** Where an answer comes from. The stored answers share one origin, which has the signs of them all. */
+type Origin = Pick<StoredAnswers, 'weights' | 'signs'>;
 
 const CHANGED = { reason: 'the model or its settings were changed during the run' };
 
@@ -34,24 +38,31 @@ export class TableAnswers {
   readonly collected = new Set<string>();
   /** Those of this run's newest answer, or else those that the server lists, or else those of the newest earlier answer. */
   weights: Weights;
-  readonly #api: Pick<GridApi, 'openFile'>;
+  readonly #api: Pick<GridApi, 'openFile' | 'device'>;
   readonly #plan: TablePlan;
   readonly #requests: Requests;
-  readonly #weightsOf = new Map<string, Weights>();
-  #signs: (ServerSigns & { readonly id: string; readonly run: string })[] = [];
+  readonly #origins = new Map<string, Origin>();
+  #served: (ServerSigns & { readonly id: string; readonly run: string })[] = [];
+  /** The answers about which `takeDoubt` has returned a cause. */
+  doubted: ReadonlySet<string> = new Set();
   /** When the newest answer of this run with known weights was given. Neither batches nor their lines end in their order. */
   #newestAt = 0;
 
-  constructor(api: Pick<GridApi, 'openFile'>, plan: TablePlan, requests: Requests) {
+  constructor(api: Pick<GridApi, 'openFile' | 'device'>, plan: TablePlan, requests: Requests) {
     this.#api = api;
     this.#plan = plan;
     this.#requests = requests;
     this.weights = plan.model.listed_weights;
   }
 
-  addStored({ answers, weights }: StoredAnswers, isUsable: (id: string) => boolean): void {
+  get signs(): WeightSigns[] {
+    return this.#signsOf(this.texts.keys());
+  }
+
+  addStored(stored: StoredAnswers, isUsable: (id: string) => boolean): void {
+    const { answers, weights } = stored;
     const usable = [...answers].filter(([id]) => this.#requests.has(id) && !this.texts.has(id) && isUsable(id));
-    for (const [id, text] of usable) this.#add(id, text, weights);
+    for (const [id, text] of usable) this.#add(id, text, stored);
     if (usable.length > 0) this.weights ??= weights;
   }
 
@@ -77,13 +88,13 @@ export class TableAnswers {
         continue;
       }
       const { model_weights: weights, model_server: server, answered_at: at = 0 } = (!model.weights_identified && response) || {};
-      this.#add(id, answer, weights);
+      this.#add(id, answer, { weights, signs: server && [server] });
       if (weights !== undefined && at >= latest) {
         this.weights = weights;
         latest = at;
       }
       if (age === 'this run') this.#newestAt = latest;
-      if (server !== undefined) this.#signs.push({ ...server, id, run: runOf(batch) });
+      if (server !== undefined) this.#served.push({ ...server, id, run: runOf(batch) });
     }
     for await (const line of linesOfFile<ResponseLine>(this.#api, batch.error_file_id)) {
       ids.push(line.custom_id);
@@ -97,7 +108,7 @@ export class TableAnswers {
 
   /** Turns the answers of other weights than the newest into problems. */
   dropOtherWeights(): void {
-    const others = [...this.texts.keys()].filter((id) => differ(this.weights, this.#weightsOf.get(id)));
+    const others = [...this.texts.keys()].filter((id) => differ(this.weights, this.#origins.get(id)?.weights));
     for (const id of others) {
       this.texts.delete(id);
       this.problems.set(id, CHANGED);
@@ -106,36 +117,30 @@ export class TableAnswers {
   }
 
   /**
-   * Why the answers of one run may have different weights. After a cause, it compares only later answers.
+   * Why the answers may have different weights. After a cause, it compares only later answers.
    *
    * @param current batches that count as one run, together with the others of their runs
    */
-  takeDoubt(current: readonly Batch[]): string | undefined {
+  async takeDoubt(current: readonly Batch[]): Promise<string | undefined> {
+    const nameOf = async (id: string): Promise<string> => (await this.#api.device(id).catch(() => null))?.name ?? id;
+    const isCompared = (id: string): boolean => this.texts.has(id) && !this.doubted.has(id);
     const own = new Set(current.map(runOf));
-    const kept = this.#signs.filter(({ id }) => this.texts.has(id));
-    const runs = Map.groupBy(kept, ({ run }) => own.has(run) || run);
-    const doubt = [...runs.values()].map(doubtOf).find(Boolean);
-    this.#signs = doubt === undefined ? kept : [];
+    this.#served = this.#served.filter(({ id }) => isCompared(id));
+    let doubt = await differenceIn(this.#signsOf([...this.texts.keys()].filter(isCompared)), nameOf);
+    for (const signs of Map.groupBy(this.#served, ({ run }) => own.has(run) || run).values()) doubt ??= await restartIn(signs, nameOf);
+    if (doubt !== undefined) this.doubted = new Set(this.texts.keys());
     return doubt;
   }
 
-  #add(id: string, text: string, weights: Weights): void {
-    this.texts.set(id, text);
-    this.#weightsOf.set(id, weights);
+  #signsOf(ids: Iterable<string>): WeightSigns[] {
+    const origins = new Set(Array.from(ids, (id) => this.#origins.get(id)));
+    return distinctSigns([...origins].flatMap((origin) => origin?.signs ?? []));
   }
-}
 
-function doubtOf(signs: readonly ServerSigns[]): string | undefined {
-  for (const own of Map.groupBy(signs, ({ device }) => device).values()) {
-    const firstAt = own.reduce((first, { seen_at: at }) => Math.min(first, at), Infinity);
-    if (own.some(({ local, stopped_at: stoppedAt }) => local !== own[0]?.local || stoppedAt > firstAt))
-      return 'a server restarted, or changed its model name or system_fingerprint';
+  #add(id: string, text: string, origin: Origin): void {
+    this.texts.set(id, text);
+    this.#origins.set(id, origin);
   }
-  const [one, other] =
-    (['model', 'fingerprint'] as const)
-      .map((field) => [...new Set(signs.flatMap((each) => each[field] ?? []))])
-      .find(({ length }) => length > 1) ?? [];
-  return one && `one machine’s server answered as "${one}" and another as "${other}"`;
 }
 
 function checkedAnswer(response: ResponseLine['response'], question: Question, questions: Questions): string | Problem {

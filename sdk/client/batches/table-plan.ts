@@ -4,6 +4,7 @@ import type { Batch, CallableModel } from '../api/models.ts';
 import type { GridApi } from '../grid-api.ts';
 import type { InputTable } from './input-table.ts';
 import type { Questions, rowFiller } from './questions.ts';
+import type { WeightSigns } from './responses.ts';
 
 /** What a table's run is given. */
 
@@ -19,6 +20,8 @@ export interface StoredAnswers {
   readonly newest?: Pick<Batch, 'id' | 'created_at'> | undefined;
   /** The digest or size that the server has listed with these answers. */
   readonly weights?: string | undefined;
+  /** What else their servers have shown, each combination once. */
+  readonly signs?: readonly WeightSigns[] | undefined;
   /** The model as their run found it. */
   readonly model?: CallableModel | undefined;
 }
@@ -26,7 +29,7 @@ export interface StoredAnswers {
 export const NO_ANSWERS: StoredAnswers = { batches: [], answers: new Map() };
 
 export interface TableHost {
-  readonly api: Pick<GridApi, 'callableModel' | 'addFile' | 'openFile' | 'createBatch' | 'batches' | 'batch'>;
+  readonly api: Pick<GridApi, 'callableModel' | 'addFile' | 'openFile' | 'createBatch' | 'batches' | 'batch' | 'device'>;
   /** Repeats `poll` until `isOver`, also through an outage of the grid. */
   readonly follow: <T>(poll: () => Promise<T>, isOver: (state: T) => boolean) => Promise<T>;
   /** False asks about all rows again. It throws if nobody can be asked. @param answers such as "3 answers" */

@@ -9,10 +9,11 @@ import { counted, sizeText } from '../pack/amounts.ts';
 import { readEarlier } from './earlier-answers.ts';
 import { freeNames, tableBytes, type TableFormat } from './output-table.ts';
 import { hasEnded, problemLines, progressMeter } from './progress.ts';
-import { DEFAULT_COLUMN, type Question } from './questions.ts';
+import { CUT, DEFAULT_COLUMN, type Question, UNUSABLE } from './questions.ts';
 import { type Failure, failureLines } from './responses.ts';
 import { asksAgain, differ, type Problem, TableAnswers } from './table-answers.ts';
 import { latestBatches, retried, type StoredAnswers, type TableHost, type TablePlan } from './table-plan.ts';
+import { distinctSigns } from './weight-doubts.ts';
 
 /**
  * Asks a model about each row of a table, for the CLI and the web UI: `planTable`, then `start`, `finish` and `bytes`.
@@ -73,10 +74,11 @@ export class TableRun {
   }
 
   /** The option with which the next run continues this one without a question. */
-  get optionToContinue(): '--same-weights' | '--ask-again' | undefined {
+  get optionToContinue(): '--same-weights' | '--mixed-weights' | '--ask-again' | undefined {
     // Requests that were never sent, or whose batch was given up, would get their earlier answers back.
     const isGivenUp = this.batches.some((batch) => asksAgain(batch) && ['failed', 'cancelled'].includes(batch.status));
     if (this.#askingAgain === 'sending' || isGivenUp) return '--ask-again';
+    if (this.#answers.doubted.size > 0) return '--mixed-weights';
     return this.#plan.model.weights_identified ? undefined : '--same-weights';
   }
 
@@ -102,12 +104,12 @@ export class TableRun {
     }
   }
 
-  /** Asks if a run may have mixed weights, or else about this number of an earlier run's answers. */
+  /** Asks if the table may have mixed weights, or else about this number of an earlier run's answers. */
   async #keepsAnswers(earlier: number): Promise<boolean> {
     const { model, mixedWeights } = this.#plan;
-    const doubt = this.#answers.takeDoubt(this.batches);
+    const doubt = await this.#answers.takeDoubt(this.batches);
     if (doubt !== undefined && !mixedWeights) {
-      const cause = `Some answers of ${model.id} may have other weights than the rest: during the run, ${doubt}`;
+      const cause = `Some answers of ${model.id} may have other weights than the rest: ${doubt}`;
       return this.#host.keepsAnswers(cause, counted(this.#answers.texts.size, 'answer'), '--mixed-weights');
     }
     const cause = `The grid cannot tell whether ${model.id} still has the weights of an earlier run`;
@@ -173,8 +175,8 @@ export class TableRun {
   /** The answers of this run's rows. */
   get stored(): StoredAnswers {
     const newest = this.#newest && { id: this.#newest.id, created_at: this.#newest.created_at };
-    const { collected, texts, weights } = this.#answers;
-    return { batches: [...collected], answers: texts, newest, weights, model: this.#plan.model };
+    const { collected, texts, weights, signs } = this.#answers;
+    return { batches: [...collected], answers: texts, newest, weights, signs, model: this.#plan.model };
   }
 
   /** Also has the stored answers of other rows. Later batches may have superseded those, so `newest` stays. */
@@ -184,7 +186,9 @@ export class TableRun {
     const { texts, weights } = this.#answers;
     // The next run finds this run's answers in their batches.
     if (differ(weights, stored.weights)) return stored;
-    return { ...stored, answers: new Map([...this.#storedOfOthers(), ...texts]), weights: weights ?? stored.weights, model };
+    const others = this.#storedOfOthers();
+    const signs = distinctSigns([...((others.length > 0 && stored.signs) || []), ...this.#answers.signs]);
+    return { ...stored, answers: new Map([...others, ...texts]), weights: weights ?? stored.weights, signs, model };
   }
 
   #storedOfOthers(): [id: string, answer: string][] {
@@ -208,18 +212,19 @@ export class TableRun {
     if (!generatesText(kind ?? undefined) && failures.some(({ code }) => code === 'context_length_exceeded'))
       notes.push('to use only the start of a long text, add --truncate, or choose "Truncate long texts" in the form');
     notes.push(`the column "${this.#addedNames().at(-1)}" has each reason. To try the failed rows again, ${repeat}`);
-    if (
-      kind === null &&
-      // Nobody asks an embedding model questions, and these codes are about a row.
-      this.#plan.questions.all.every(({ columns }) => columns.join() === DEFAULT_COLUMN) &&
-      !failures.some(({ code }) => code === 'context_length_exceeded' || code === 'content_filter') &&
-      this.batches.length > 0 &&
-      this.batches.every(({ status }) => status === 'completed') &&
-      // An encoder refuses each row. A decoder writes text that is mostly empty or endless.
-      this.#answers.texts.size < this.#answers.problems.size
-    )
+    if (kind === null && this.#mayEmbed())
       notes.push(`the kind of ${id} is unknown. If it embeds, an admin must run \`corpgrid models set ${id} --kind embeddings\``);
     return notes;
+  }
+
+  /** An encoder's server refuses each request. A decoder that embeds writes text that is mostly empty or endless. */
+  #mayEmbed(): boolean {
+    // Nobody asks an embedding model questions.
+    if (this.#plan.questions.all.some(({ columns }) => columns.join() !== DEFAULT_COLUMN)) return false;
+    const { texts, problems } = this.#answers;
+    const countOf = (...codes: unknown[]): number => [...problems.values()].filter(({ code }) => codes.includes(code)).length;
+    const refused = countOf('invalid_prompt', 'unsupported_parameter');
+    return (refused > 0 && refused === this.#requests.size) || countOf(CUT, UNUSABLE) > texts.size;
   }
 
   /** The table with a column for each answer, and `error`. */

@@ -180,6 +180,8 @@ export class LineRunner {
           model_server: signs?.instance && {
             device,
             local: signs.instance.local,
+            source: signs.instance.source,
+            file: signs.instance.file,
             model: signs.instance.model,
             fingerprint: signs.instance.fingerprint,
             seen_at: signs.instance.seenAt,

@@ -14,10 +14,9 @@ async function machine() {
   const at = (name: string): string => path.join(top, name);
   await symlink(at('v1'), at('models'));
   const folders = ['models', 'other'].map((name) => ({ name, path: at(name), tenants: ['default'] }));
-  let starts = 0;
-  function stamp(process = {}, hosts: string[] = []): Promise<string> {
+  function stamp(process = {}, hosts: string[] = []): Promise<string | undefined> {
     const access = { hosts, mounts: ['models'] };
-    const command = { job: String(starts++), process: { argv: ['/usr/bin/env', '/usr/absent'], access, ...process } };
+    const command = { process: { argv: ['/usr/bin/env', '/usr/absent'], access, ...process } };
     const owner = { access: { hosts, folders }, software: [at('software')] };
     return stampFiles(owner, command as AttemptSpec);
   }
@@ -63,14 +62,14 @@ describe.runIf(process.platform === 'linux')('the stamp of a server’s files', 
     expect(await stamp(process)).toBe(before);
   });
 
-  it('differs in each start if the paths cannot be listed', async () => {
+  it('is unknown if the paths cannot be listed', async () => {
     const { stamp } = await machine();
     const process = { argv: [`/usr/${'a'.repeat(200_000)}`] };
-    expect(await stamp(process)).not.toBe(await stamp(process));
+    expect(await stamp(process)).toBeUndefined();
   });
 
-  it('differs in each start of a server that may download', async () => {
+  it('is unknown for a server that may download', async () => {
     const { stamp } = await machine();
-    expect(await stamp({}, ['example.org'])).not.toBe(await stamp({}, ['example.org']));
+    expect(await stamp({}, ['example.org'])).toBeUndefined();
   });
 });

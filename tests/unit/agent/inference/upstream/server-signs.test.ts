@@ -13,9 +13,9 @@ const OLLAMA = { kind: 'ollama', weights: 'at the last poll' } as const;
 const tags = (digest: string): Reply => json({ models: [{ name: 'm', size: 1, digest }] });
 
 /** Returns a function that embeds a text, and resolves with the signs. */
-function embedder(url: string, traits: Partial<UpstreamTraits>, outages = { lastAt: 0 }) {
+function embedder(url: string, traits: Partial<UpstreamTraits>, outages = { lastAt: 0 }, files?: () => Promise<string | undefined>) {
   const clients = { root: createHttpClient(url, undefined), http: createHttpClient(`${url}/v1`, undefined) };
-  const server = { ...clients, host: realHost(), ping: async () => {}, onStall() {}, model: 'm', outages };
+  const server = { ...clients, host: realHost(), ping: async () => {}, onStall() {}, model: 'm', outages, ...(files && { files }) };
   const { compute } = upstreamRequests(server, { ...UNKNOWN_TRAITS, ...traits });
   return async (terms: { canWait?: true } = { canWait: true }) => {
     let signs: ServerSigns | undefined;
@@ -51,7 +51,12 @@ it.each([
 ] as const)('leaves folders and builds out of what machines compare: %s, %s, %s', async (kind, model, fingerprint, compared) => {
   const { url } = await scriptedHttp({ '/v1/embeddings': json({ ...VECTOR, model, system_fingerprint: fingerprint }) });
   const { instance } = (await embedder(url, { kind })()) ?? {};
-  expect(instance).toEqual({ ...compared, local: `${fingerprint} ${model} `, seenAt: expect.any(Number), stoppedAt: 0 });
+  expect({ ...instance, source: undefined }).toEqual({
+    ...compared,
+    local: `${fingerprint} ${model} `,
+    seenAt: expect.any(Number),
+    stoppedAt: 0,
+  });
 });
 
 it('takes a refused connection for a restart, but not an error of the server', async () => {
@@ -67,4 +72,45 @@ it('takes a refused connection for a restart, but not an error of the server', a
   expect((await embed())?.instance?.stoppedAt).toBe(0);
   await expect(embedder(`http://127.0.0.1:${await freePort()}`, {}, outages)()).rejects.toThrow('cannot be reached');
   expect((await embed())?.instance?.stoppedAt).toBeGreaterThanOrEqual(first?.instance?.seenAt ?? Infinity);
+});
+
+const listing = (...data: object[]): Record<string, Reply> => ({ '/v1/models': json({ data }) });
+const at =
+  (route: string, more = {}) =>
+  (path: string) => ({ ...listing({ id: 'm' }), [route]: json({ model_path: path, ...more }) });
+
+it.each([
+  [{ kind: 'llama-server' }, 'base', at('/props')],
+  [{ kind: 'llama-server', isRouted: true }, 'base', at('/props?model=m&autoload=false')],
+  [{ kind: 'sglang' }, 'base', at('/get_model_info', { weight_version: 'default' })],
+  [{ kind: 'sglang' }, 'base 7', at('/model_info', { weight_version: '7' })],
+  [{ kind: 'vllm' }, 'base', (root: string) => listing({ id: 'm', root })],
+  [{ kind: 'vllm' }, 'base lora', (root: string) => listing({ id: 'b', root }, { id: 'm', parent: 'b', root: '/x/lora' })],
+] as const)('reports the file behind an alias of %j as "%s"', async (traits, file, repliesFor) => {
+  async function instanceOf(path: string) {
+    const { url } = await scriptedHttp({ '/v1/embeddings': json({ ...VECTOR, model: 'm' }), ...repliesFor(path) });
+    return (await embedder(url, traits)())?.instance;
+  }
+  const instances = await Promise.all(['/v1/base', '/v1/base', '/v2/base/'].map(instanceOf));
+  expect(instances.map((each) => each?.file)).toEqual([file, file, file]);
+  expect(instances.map((each) => each?.source === instances[0]?.source)).toEqual([true, true, false]);
+});
+
+it('fails a request during which the server loads another path', async () => {
+  const replies: Record<string, Reply> = {
+    ...at('/model_info')('/old'),
+    '/v1/embeddings'(response, call) {
+      Object.assign(replies, at('/model_info')('/new'));
+      json(VECTOR)(response, call);
+    },
+  };
+  await expect(embedder((await scriptedHttp(replies)).url, { kind: 'sglang' })()).rejects.toThrow('replaced');
+});
+
+it.each([
+  ['stamp', 0],
+  [undefined, 5],
+])('a model server with the files %s reports its start as %d', async (source, stoppedAt) => {
+  const { url } = await scriptedHttp({ '/v1/embeddings': json(VECTOR) });
+  expect((await embedder(url, {}, { lastAt: 5 }, async () => source)())?.instance).toMatchObject({ source, stoppedAt });
 });

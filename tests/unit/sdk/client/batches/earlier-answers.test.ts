@@ -351,10 +351,10 @@ describe('a server that restarts during a run', () => {
     expect((await changingGrid(instance('0'), instance('1', 'b')).run(FILES)).failures).toEqual([]);
   });
 
-  it.each(['model', 'fingerprint'])('is no different from two machines that disagree about the %s', async (field) => {
+  it.each(['file', 'model', 'fingerprint'])('is no different from two machines that disagree about the %s', async (field) => {
     const [one, two] = [instance('', 'a', { [field]: 'one' }), instance('', 'b', { [field]: 'two' })];
     const grid = changingGrid(one, two);
-    await expect(grid.run(FILES)).rejects.toThrow('answered as "two" and another as "one"');
+    await expect(grid.run(FILES)).rejects.toThrow(`gpu-b has the ${field} "two", and gpu-a has the ${field} "one". Before you ask again`);
     expect((await grid.run(FILES, { mixedWeights: true })).text).toBe(tableOf('old', 'new'));
     for (const equal of [instance('', 'b'), instance('', 'b', { [field]: 'one' })])
       expect((await changingGrid(one, equal).run(FILES)).failures).toEqual([]);
@@ -375,5 +375,47 @@ describe('a server that restarts during a run', () => {
     await (await grid.plan(FILES, SAME)).start();
     grid.batches[1] = { ...grid.batches[1], metadata: grid.batches[0].metadata };
     await expect(grid.run(FILES, SAME)).rejects.toThrow('may have other weights');
+  });
+});
+
+describe.each(['stored answers', 'the grid’s batches'])('a server that changes between two runs, with %s', (place) => {
+  const signs = (more: object) => ({ model_server: { device: 'a', local: '', seen_at: 1, stopped_at: 0, ...more } });
+  async function afterFirstRow(before: object, after: object) {
+    const grid = changingGrid(signs(before), signs(after));
+    const first = await grid.run({ 't.csv': 'text\nx\n' });
+    if (place === 'stored answers') grid.files.fill('');
+    return { grid, stored: place === 'stored answers' ? first.stored : undefined };
+  }
+
+  it.each([
+    [{ source: '1' }, { source: '2' }, 'gpu-a has loaded other files'],
+    [{ model: '1' }, { model: '2' }, 'gpu-a has changed its model name'],
+    [{ fingerprint: '1' }, { fingerprint: '2' }, 'asking again does not help'],
+    [{ file: '1' }, { file: '2', device: 'b' }, 'gpu-a has the file "1", and gpu-b has the file "2"'],
+  ])('from %j to %j gives no mixed table with --same-weights', async (before, after, cause) => {
+    const { grid, stored } = await afterFirstRow(before, after);
+    await expect(grid.run(FILES, SAME, 'csv', stored)).rejects.toThrow(cause);
+    await expect(grid.run(FILES, SAME, 'csv', stored)).rejects.toThrow('may have other weights');
+    const mixed = await grid.plan(FILES, { mixedWeights: true }, undefined, stored);
+    await mixed.start();
+    expect([mixed.counts.reused, mixed.optionToContinue]).toEqual([2, '--mixed-weights']);
+    const again = await grid.run(FILES, AGAIN, 'csv', stored);
+    expect((await grid.run(FILES, SAME, 'csv', again.stored)).text).toBe(tableOf('new'));
+  });
+
+  it.each([{ local: 'another build', seen_at: 3, stopped_at: 2 }, { source: undefined }, { device: 'b', source: '2' }])(
+    'only by %j keeps its answers',
+    async (change) => {
+      const { grid, stored } = await afterFirstRow({ source: '1' }, { source: '1', ...change });
+      expect((await grid.run(FILES, SAME, 'csv', stored)).text).toBe(tableOf('old', 'new'));
+    },
+  );
+
+  it('is not hidden by a run on the first rows', async () => {
+    const { grid, stored } = await afterFirstRow({ source: '1' }, { source: '2' });
+    const limited = await grid.plan({ 't.csv': 'text\ny\nx\n' }, { ...SAME, limit: 1 }, undefined, stored);
+    await limited.start();
+    await limited.finish();
+    await expect(grid.run(FILES, SAME, 'csv', limited.storedWithOthers)).rejects.toThrow('other files');
   });
 });

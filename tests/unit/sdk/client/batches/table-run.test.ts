@@ -163,7 +163,10 @@ describe('the table that comes back', () => {
   });
 
   it('has scores for a query if the kind of the model is unknown', async () => {
-    const grid = fakeGrid((body) => ('query' in body ? { results: [{ relevance_score: 1 }] } : { error: { message: 'no chats' } }), null);
+    const grid = fakeGrid(
+      (body) => ('query' in body ? { results: [{ relevance_score: 1 }] } : { error: { code: 'invalid_prompt', message: 'no chats' } }),
+      null,
+    );
     expect(await grid.run({ 't.csv': 'n,text\n1,a\n' }, { query: 'q' })).toMatchObject({ text: 'n,text,score,error\n1,a,1,\n', notes: [] });
     expect((await grid.run({ 't.csv': 'n,text\n1,a\n' })).notes.at(-1)).toContain('models set m --kind embeddings');
   });
@@ -171,10 +174,23 @@ describe('the table that comes back', () => {
   it.each([
     ['content_filter', {}],
     ['context_length_exceeded', {}],
-    ['invalid', { choices: ['x=a,b'] }],
+    ['bad_request', {}],
+    ['unreachable', {}],
+    ['invalid_prompt', { choices: ['x=a,b'] }],
   ])('has no advice about the kind of the model after the error %s with %j', async (code, flags) => {
     const { notes } = await fakeGrid(() => ({ error: { code, message: 'no' } }), null).run({ 't.csv': 'n,text\n1,a\n' }, flags);
     expect(notes.at(-1)).toContain('run it again');
+  });
+
+  it('has no advice about the kind of a model that answers some rows, and refuses most', async () => {
+    const grid = fakeGrid((body) => (promptOf(body) === 'a' ? said('yes') : { error: { code: 'invalid_prompt', message: 'no' } }), null);
+    expect((await grid.run({ 't.csv': 'n,text\n1,a\n2,b\n3,c\n' })).notes.at(-1)).toContain('run it again');
+  });
+
+  it('has no advice about the kind of a model that was changed during the run', async () => {
+    const grid = fakeGrid(undefined, null);
+    grid.reply = () => said((grid.fingerprint = 'two'));
+    expect((await grid.run({ 't.csv': 'n,text\n1,a\n' })).notes).toEqual([expect.stringContaining('changed'), expect.any(String)]);
   });
 
   it('has advice about the kind of a decoder that embeds, and writes no usable text', async () => {
@@ -195,7 +211,7 @@ describe('the table that comes back', () => {
   it('tells an answer that the context has cut from one that needs more tokens', async () => {
     const grid = fakeGrid((body) => ({ ...said('half', 'length'), usage: { completion_tokens: Number(promptOf(body)) } }));
     const { failures } = await grid.run({ 't.csv': 'n,text\na,10\nb,7\n' }, { maxTokens: 10 });
-    expect(failures).toMatchObject([{ code: 'cut' }, { code: undefined, reason: expect.stringContaining('end of the context') }]);
+    expect(failures).toMatchObject([{ code: 'cut' }, { code: 'unusable', reason: expect.stringContaining('end of the context') }]);
   });
 
   it('has a note for each reason, also if their codes are equal', async () => {
