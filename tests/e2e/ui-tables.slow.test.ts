@@ -154,11 +154,17 @@ describeRealGridUi('tables and batches', (ui) => {
     await page.getByText('1 of 1 row answered').waitFor();
     upstream.card.id = 'another';
     await waitUntil('the model is gone', async () => !(await isOffered()));
+    async function runAgain(): Promise<void> {
+      await run();
+      await page.getByRole('button', { name: 'Keep its 1 answer' }).click();
+      await page.getByText('1 of 1 row answered (1 answer reused)').waitFor();
+    }
+    // The page was open when the model left.
+    await page.getByRole('heading', { name: 'Replicas' }).waitFor({ state: 'detached' });
+    await runAgain();
     await page.goto(new URL('/models', page.url()).href);
     await page.getByRole('link', { name: 'leaving', exact: true }).click();
-    await run();
-    await page.getByRole('button', { name: 'Keep its 1 answer' }).click();
-    await page.getByText('1 of 1 row answered (1 answer reused)').waitFor();
+    await runAgain();
   });
 
   it.each(['dropped', 'picked'])('never runs the old version of a %s script that was edited', async (how) => {

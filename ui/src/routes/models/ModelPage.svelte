@@ -42,6 +42,7 @@
   const isGone = $derived(report.problem?.code === 'NOT_FOUND');
   const model = $derived(isGone ? null : report.value);
   const name = $derived(model?.name ?? given);
+  const names = $derived([name, ...(model?.settings.aliases ?? [])]);
   /** Such a model runs in jobs, and has no replicas. */
   const isSpeech = $derived(model?.facts?.purpose === 'speech');
   const mayLoad = $derived(may('POST /api/models/:name/load') && !isSpeech);
@@ -112,7 +113,7 @@
         </Section>
         {#if may('POST /v1/batches') && !isSpeech}
           {#key name}<TableForm model={name} kind={model.kind ?? (facts ? kindOf(facts) : undefined)} />{/key}
-          <BatchList bind:this={batchList} names={[name, ...model.settings.aliases]} />
+          <BatchList bind:this={batchList} {names} />
         {/if}
         {#if model.stored && !isSpeech}<FitSection {model} query={fitQuery} onload={mayLoad ? (device) => act('load', device) : undefined} />{/if}
         <Section title="From a program" hint="any OpenAI client">
@@ -137,7 +138,7 @@
     <!-- The answers of an offline model remain in its batches. -->
     {const latest = $derived(batchList?.latest())}
     {#if latest}{#key name}<TableForm model={name} kind={cardOf(latest)?.kind ?? undefined} />{/key}{/if}
-    <BatchList bind:this={batchList} names={[name]} />
+    <BatchList bind:this={batchList} {names} />
   {:else if !report.problem}
     <Skeleton label="The model is loading" />
   {/if}
