@@ -1,8 +1,9 @@
 import { spawn } from 'node:child_process';
-import { createHash, type Hash } from 'node:crypto';
+import { createHash } from 'node:crypto';
 import { once } from 'node:events';
 
 import type { AttemptSpec } from '#contract/agent/agent-link.ts';
+import type { FileStamp } from '#contract/inference/generation-end.ts';
 
 import type { OwnerAccess } from './job-access.ts';
 
@@ -20,27 +21,39 @@ const LIST = `for top; do
   test -z "$named" || case $(realpath -- "$top") in /usr/*) ;; *) continue ;; esac
   test ! -e "$top" || find -H "$top" -type d \\( -readable -o -prune \\) -o -printf '%p %i %s %T@ %C@\\n' || exit
 done`;
+/** Names the file server of a network folder, and this machine for any other. */
+const LOCATE = `for top; do
+  echo "$top"
+  if df --local -- "$top" >/dev/null; then cat /proc/sys/kernel/random/boot_id; else df --output=source -- "$top"; fi || exit
+done`;
 const SYSTEM_PATH = /(?<![\w/.])\/usr\/[^\s"'`\\:;,()|&<>]+/g;
 
 /**
- * A digest of the files from which a command may load weights on this machine: its inputs, environment and shared folders, the folders of
- * `--software`, and the paths below /usr that it names. It stays the same only while they do. Undefined if the command may
- * download others, or if they cannot be listed. Never rejects.
+ * Identifies the files from which a command may load weights on this machine: its inputs, environment and shared folders, the folders of
+ * `--software`, and the paths below /usr that it names. Undefined if the command may download others, or if they cannot be
+ * listed. Never rejects.
  */
-export async function stampFiles(owner: OwnerFolders, command: AttemptSpec): Promise<string | undefined> {
+export async function stampFiles(owner: OwnerFolders, command: AttemptSpec): Promise<FileStamp | undefined> {
   const { argv = [], env = {}, bundles = [], environment, access } = command.process ?? {};
   const { hosts = [], mounts = [] } = access ?? {};
   if (hosts.length > 0) return undefined;
   const shared = owner.access?.folders.flatMap(({ name, path }) => (mounts.includes(name) ? path : [])) ?? [];
   const named = [...argv, ...Object.values(env)].join(' ').match(SYSTEM_PATH) ?? [];
-  const hash = createHash('sha256').update(JSON.stringify([environment?.archive.sha256, bundles.map(({ body }) => body.sha256)]));
-  const isListed = await list([...shared, ...(owner.software ?? []), '--', ...named], hash).catch(() => false);
-  return isListed ? hash.digest('hex').slice(0, 16) : undefined;
+  const digestOf = (script: string, tops: readonly string[]) => outputDigest(script, tops).catch(() => undefined);
+  const [storage, mounted, others] = await Promise.all([
+    digestOf(LOCATE, shared),
+    digestOf(LIST, shared),
+    digestOf(LIST, [...(owner.software ?? []), '--', ...named]),
+  ]);
+  if (mounted === undefined || others === undefined) return undefined;
+  const all = JSON.stringify([environment?.archive.sha256, bundles.map(({ body }) => body.sha256), mounted, others]);
+  return { source: createHash('sha256').update(all).digest('hex').slice(0, 16), storage, mounted };
 }
 
-/** A child process reads the folders, because a network file system may hang. Returns whether it has listed all of them. */
-async function list(tops: readonly string[], hash: Hash): Promise<boolean> {
-  const child = spawn('/bin/sh', ['-c', LIST, 'sh', ...tops], { env: {}, stdio: ['ignore', 'pipe', 'ignore'], detached: true });
+/** A child process reads the folders, because a network file system may hang. Undefined if the script fails. */
+async function outputDigest(script: string, tops: readonly string[]): Promise<string | undefined> {
+  const hash = createHash('sha256');
+  const child = spawn('/bin/sh', ['-c', script, 'sh', ...tops], { env: {}, stdio: ['ignore', 'pipe', 'ignore'], detached: true });
   await once(child, 'spawn');
   child.stdout.on('data', (chunk: Buffer) => hash.update(chunk));
   try {
@@ -48,5 +61,5 @@ async function list(tops: readonly string[], hash: Hash): Promise<boolean> {
   } finally {
     if (child.pid !== undefined && child.exitCode === null) process.kill(-child.pid, 'SIGKILL');
   }
-  return child.exitCode === 0;
+  return child.exitCode === 0 ? hash.digest('hex').slice(0, 16) : undefined;
 }

@@ -17,6 +17,7 @@ import type { AgentHello, AttemptSpec, Capabilities, FromAgent, ToAgent } from '
 import type { LimitSet } from '#contract/agent/machine-limits.ts';
 import type { Vitals } from '#contract/agent/vitals.ts';
 import type { WakeOrder } from '#contract/agent/wake.ts';
+import type { FileStamp } from '#contract/inference/generation-end.ts';
 import type { ObjectRef, SignedRequest } from '#contract/primitives.ts';
 import type { ActorDefinition } from '#runtime/actor/actor.ts';
 import type { KeyPair } from '#runtime/identity/keys.ts';
@@ -36,7 +37,7 @@ export interface LinkArgs {
   readonly capabilities: Capabilities;
   readonly upstreams?: UpstreamOffers | undefined;
   /** Identifies the files that the command of a model server may load now. */
-  readonly stampFiles?: ((command: AttemptSpec) => Promise<string | undefined>) | undefined;
+  readonly stampFiles?: ((command: AttemptSpec) => Promise<FileStamp | undefined>) | undefined;
   /** The vitals at the agent's start. */
   readonly vitals: Vitals;
   /** Reports later vitals, until the returned function is called. */

@@ -13,6 +13,7 @@ import { ceilingsOf } from '#contract/agent/machine-limits.ts';
 import { isDiskFull, isWantedBack, type Vitals } from '#contract/agent/vitals.ts';
 import { ENTERED } from '#contract/exec/entered.ts';
 import { savingMs } from '#contract/exec/workspace.ts';
+import type { FileStamp } from '#contract/inference/generation-end.ts';
 import { SERVER_UNLOADED } from '#contract/inference/model-server.ts';
 import { fenceText, type Fence, MIB } from '#contract/primitives.ts';
 
@@ -348,7 +349,7 @@ export class LinkAttempts {
     };
     const release = (): void => this.release(command, SERVER_UNLOADED);
     const args = { job, command: process?.argv ?? [], host: modelArgs.host, offers, fail, release };
-    const stampFiles = async (): Promise<string | undefined> => (await this.#args.stampFiles?.(command)) ?? '';
+    const stampFiles = async (): Promise<FileStamp | undefined> => this.#args.stampFiles?.(command);
     return process?.server && new SandboxServer({ ...args, stampFiles, order: process.server });
   }
 

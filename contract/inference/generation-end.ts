@@ -58,6 +58,15 @@ export function isRetryable(code: GenerationFailure): boolean {
 /** The bound is a task of 2,048 texts that each fill the largest context. */
 const UsedTokens = Count.max(0x8000_0000);
 
+const FileStamp = z.strictObject({
+  /** Comparable on one machine, also after a restart: a stamp of a model server's files, or else a hash of the weights' path. */
+  source: z.string().max(100),
+  /** Machines with the same `storage` mount the same folders, so they can compare `mounted`, the stamp of those. */
+  storage: z.string().max(100).optional(),
+  mounted: z.string().max(100),
+});
+export type FileStamp = z.infer<typeof FileStamp>;
+
 /** What a model's server has shown of its weights during a request of a batch. */
 export const ServerSigns = z.strictObject({
   /** The digest or the size in its list of models. */
@@ -67,9 +76,8 @@ export const ServerSigns = z.strictObject({
     .strictObject({
       /** Comparable on one machine: the `system_fingerprint` and the `model` of its answer, and the stamp of a model server's files. */
       local: z.string().max(300),
-      /** Comparable on one machine, and unchanged by a restart or another build: that stamp, or else a hash of the weights' path. */
-      source: z.string().max(100).optional(),
-      /** Comparable between machines: the base name of that path. */
+      ...FileStamp.partial().shape,
+      /** Comparable between machines: the base name of the weights' path. */
       file: z.string().max(100).optional(),
       /** Comparable between machines: the `model` without its folder, and the `system_fingerprint` unless it names a build. */
       model: z.string().max(100).optional(),

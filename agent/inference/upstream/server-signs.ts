@@ -1,3 +1,4 @@
+import type { FileStamp } from '#contract/inference/generation-end.ts';
 import { sha256Hex } from '#runtime/identity/digest.ts';
 
 import { type AnswerNames, type HttpClient, ServedError } from '../http-engine/http-client.ts';
@@ -16,7 +17,7 @@ export interface ObservedServer extends Pick<PingedServer, 'host'> {
   /** When the agent last saw that the server had stopped, by the wall clock. It outlives the offers of the server's models. */
   readonly outages?: { lastAt: number } | undefined;
   /** For a server that the agent has started: identifies the files that it may have loaded, unless they are unknown. */
-  readonly files?: () => Promise<string | undefined>;
+  readonly files?: () => Promise<FileStamp | undefined>;
 }
 
 /** A batch's next request starts within this time, and takes the list that the previous one has read at its end. */
@@ -72,8 +73,8 @@ export async function withSigns<Work extends WatchedWork, T>(
   const stamp = await server.files?.();
   const path = paths?.join() ?? (PATH.test(model) ? model : undefined);
   const instance = {
-    local: `${fingerprint.slice(0, 80)} ${model.slice(-100)} ${stamp ?? ''}`,
-    source: stamp ?? (path && sha256Hex(Buffer.from(path)).slice(0, 32)),
+    local: `${fingerprint.slice(0, 80)} ${model.slice(-100)} ${stamp?.source ?? ''}`,
+    ...(stamp ?? { source: path && sha256Hex(Buffer.from(path)).slice(0, 32) }),
     // Machines with equal weights may keep them in other folders, and run other builds of a server.
     file: paths?.map(baseName).join(' ').slice(-100),
     model: (PATH.test(model) ? baseName(model) : model)?.slice(-100) || undefined,

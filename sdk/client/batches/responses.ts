@@ -21,10 +21,14 @@ export interface ResponseBody {
   readonly converted_logits?: true;
 }
 
-/** What may show that an answer has other weights than another, also of another run. `source` is comparable only on one device. */
+/** What may show that an answer has other weights than another, also of another run. */
 export interface WeightSigns {
   readonly device: string;
+  /** Comparable only on one device. */
   readonly source?: string | undefined;
+  readonly storage?: string | undefined;
+  /** Comparable only on one `storage`. */
+  readonly mounted?: string | undefined;
   readonly file?: string | undefined;
   readonly model?: string | undefined;
   readonly fingerprint?: string | undefined;

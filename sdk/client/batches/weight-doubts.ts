@@ -6,8 +6,8 @@ type NameOf = (device: string) => Promise<string>;
 type Field = Exclude<keyof WeightSigns, 'device'>;
 
 /** Each combination once, without what a restart changes. */
-export function distinctSigns(signs: readonly WeightSigns[]): WeightSigns[] {
-  const lasting = signs.map(({ device, source, file, model, fingerprint }) => ({ device, source, file, model, fingerprint }));
+export function distinctSigns(signs: readonly (WeightSigns & Partial<ServerSigns>)[]): WeightSigns[] {
+  const lasting = signs.map(({ local: _local, seen_at: _seenAt, stopped_at: _stoppedAt, ...rest }) => rest);
   return [...new Map(lasting.map((each) => [JSON.stringify(each), each])).values()];
 }
 
@@ -24,6 +24,11 @@ export async function differenceIn(signs: readonly WeightSigns[], nameOf: NameOf
     if (differing(own, 'source')) return `the server on ${await nameOf(device)} has loaded other files`;
     if (differing(own, 'model') ?? differing(own, 'fingerprint'))
       return `the server on ${await nameOf(device)} has changed its model name or system_fingerprint. If it does so in each run, as a hosted API may, asking again does not help`;
+  }
+  for (const own of Map.groupBy(signs, ({ storage, device }) => storage ?? device).values()) {
+    const names = differing(own, 'mounted')?.map(({ device }) => nameOf(device));
+    if (names !== undefined)
+      return `a shared folder changed between the starts of the servers on ${(await Promise.all(names)).join(' and ')}. Before you ask again, unload the model`;
   }
   for (const field of ['file', 'model', 'fingerprint'] as const) {
     const sides = differing(signs, field)?.map(async (each) => `${await nameOf(each.device)} has the ${field} "${each[field]}"`);

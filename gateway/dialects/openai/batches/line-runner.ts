@@ -165,6 +165,7 @@ export class LineRunner {
       const pause = tries.pauseAfter(answer, running.models.has(model) || isAwaited, () => host.random());
       if (pause !== null) return pause;
       const { status, body, headers, device, signs } = answer;
+      const { seenAt, stoppedAt, ...instance } = signs?.instance ?? {};
       lanes.answered(outputTokensOf(body));
       const result = {
         id: `batch_req_${randomId()}`,
@@ -177,16 +178,7 @@ export class LineRunner {
           model_fingerprint: status === 200 && fingerprints.size > 0 ? [...fingerprints].join() : undefined,
           answered_at: signs && host.clock.wall(),
           model_weights: signs?.weights,
-          model_server: signs?.instance && {
-            device,
-            local: signs.instance.local,
-            source: signs.instance.source,
-            file: signs.instance.file,
-            model: signs.instance.model,
-            fingerprint: signs.instance.fingerprint,
-            seen_at: signs.instance.seenAt,
-            stopped_at: signs.instance.stoppedAt,
-          },
+          model_server: signs?.instance && { device, ...instance, seen_at: seenAt, stopped_at: stoppedAt },
         },
         error: null,
       };

@@ -57,3 +57,22 @@ it.each([
   expect(await run).toMatchObject(isReplaced ? { code: 1, stderr: expect.stringContaining('may have other weights') } : { code: 0 });
   expect(JSON.parse((await corpgrid(...COMMAND, '--mixed-weights')).stdout)).toMatchObject({ reused: 2, failed: 0 });
 });
+
+it.each([false, true])('a server that moves to another machine with the same folder (files replaced: %s)', async (isReplaced) => {
+  const grid = await startGrid();
+  onTestFinished(() => grid.end());
+  const shared = await temporaryFolder('weights');
+  await chmod(shared, 0o755);
+  await writeFile(path.join(shared, 'weights'), 'one');
+  const options = { slots: 2, more: ['--share', `models=${shared}`] };
+  const first = await grid.startAgent('first', options);
+  const command = ['sh', '-c', 'exec python3 echo-server.py "$(cat /data/models/weights)"'];
+  await servedModel(grid, 'echo').serve(import.meta.dirname, '--mount', 'models', '--input', 'echo-server.py', '--', ...command);
+  const { corpgrid } = await userFolder(grid, { 'in.csv': 'id,Text\n1,a\n2,b\n' });
+  expect(await corpgrid(...COMMAND, '--limit', '1')).toMatchObject({ code: 0 });
+  if (isReplaced) await writeFile(path.join(shared, 'weights'), 'two');
+  await first.stop();
+  await grid.startAgent('second', options);
+  const refusal = { code: 1, stderr: expect.stringContaining('servers on first and second') };
+  expect(await corpgrid(...COMMAND, '--same-weights')).toMatchObject(isReplaced ? refusal : { code: 0 });
+});

@@ -14,7 +14,7 @@ async function machine() {
   const at = (name: string): string => path.join(top, name);
   await symlink(at('v1'), at('models'));
   const folders = ['models', 'other'].map((name) => ({ name, path: at(name), tenants: ['default'] }));
-  function stamp(process = {}, hosts: string[] = []): Promise<string | undefined> {
+  function stamp(process = {}, hosts: string[] = []) {
     const access = { hosts, mounts: ['models'] };
     const command = { process: { argv: ['/usr/bin/env', '/usr/absent'], access, ...process } };
     const owner = { access: { hosts, folders }, software: [at('software')] };
@@ -28,7 +28,7 @@ describe.runIf(process.platform === 'linux')('the stamp of a server’s files', 
     const { at, stamp } = await machine();
     const before = await stamp();
     await writeFile(at('other/weights'), 'other');
-    expect(await stamp()).toBe(before);
+    expect(await stamp()).toEqual(before);
   });
 
   it.each(['models/m/weights', 'software/weights'])('changes if %s is replaced by a file of the same size and time', async (file) => {
@@ -37,7 +37,7 @@ describe.runIf(process.platform === 'linux')('the stamp of a server’s files', 
     const { atime, mtime } = await stat(at(file));
     await utimes(at('v2/m/weights'), atime, mtime);
     await rename(at('v2/m/weights'), at(file));
-    expect(await stamp()).not.toBe(before);
+    expect(await stamp()).not.toEqual(before);
   });
 
   it('changes with the target of a linked folder', async () => {
@@ -45,13 +45,23 @@ describe.runIf(process.platform === 'linux')('the stamp of a server’s files', 
     const before = await stamp();
     await rm(at('models'));
     await symlink(at('v2'), at('models'));
-    expect(await stamp()).not.toBe(before);
+    expect(await stamp()).not.toEqual(before);
   });
 
   it('changes with the image, the inputs and the named files of the system', async () => {
     const { stamp } = await machine();
     const others = [{ environment: { archive: { sha256: 'a' } } }, { bundles: [{ body: { sha256: 'a' } }] }, { env: { M: '/usr/bin/id' } }];
-    expect(new Set(await Promise.all([{}, ...others].map((process) => stamp(process)))).size).toBe(4);
+    expect(new Set(await Promise.all([{}, ...others].map(async (process) => (await stamp(process))?.source))).size).toBe(4);
+  });
+
+  it('lets two machines compare only a folder that they share', async () => {
+    const [one, other] = [await machine(), await machine()];
+    const { storage, mounted } = (await one.stamp()) ?? {};
+    expect((await other.stamp())?.storage).not.toBe(storage);
+    await writeFile(one.at('software/weights'), 'two');
+    expect(await one.stamp()).toMatchObject({ storage, mounted });
+    await writeFile(one.at('models/m/weights'), 'three');
+    expect(await one.stamp()).toMatchObject({ storage, mounted: expect.not.stringMatching(mounted ?? '') });
   });
 
   it('says nothing about a path outside /usr', async () => {
@@ -59,7 +69,7 @@ describe.runIf(process.platform === 'linux')('the stamp of a server’s files', 
     const process = { argv: [`/usr/..${at('other')}`] };
     const before = await stamp(process);
     await writeFile(at('other/weights'), 'other');
-    expect(await stamp(process)).toBe(before);
+    expect(await stamp(process)).toEqual(before);
   });
 
   it('is unknown if the paths cannot be listed', async () => {

@@ -4,7 +4,7 @@ import { createHttpClient } from '#agent/inference/http-engine/http-client.ts';
 import { freePort } from '#agent/inference/llama-server/free-port.ts';
 import { upstreamRequests } from '#agent/inference/upstream/upstream-backend.ts';
 import { UNKNOWN_TRAITS, type UpstreamTraits } from '#agent/inference/upstream/upstream-traits.ts';
-import type { ServerSigns } from '#contract/inference/generation-end.ts';
+import type { FileStamp, ServerSigns } from '#contract/inference/generation-end.ts';
 import { realHost } from '#runtime/host.ts';
 import { json, type Reply, scriptedHttp } from '#tests/support/scripted-http.ts';
 
@@ -13,7 +13,7 @@ const OLLAMA = { kind: 'ollama', weights: 'at the last poll' } as const;
 const tags = (digest: string): Reply => json({ models: [{ name: 'm', size: 1, digest }] });
 
 /** Returns a function that embeds a text, and resolves with the signs. */
-function embedder(url: string, traits: Partial<UpstreamTraits>, outages = { lastAt: 0 }, files?: () => Promise<string | undefined>) {
+function embedder(url: string, traits: Partial<UpstreamTraits>, outages = { lastAt: 0 }, files?: () => Promise<FileStamp | undefined>) {
   const clients = { root: createHttpClient(url, undefined), http: createHttpClient(`${url}/v1`, undefined) };
   const server = { ...clients, host: realHost(), ping: async () => {}, onStall() {}, model: 'm', outages, ...(files && { files }) };
   const { compute } = upstreamRequests(server, { ...UNKNOWN_TRAITS, ...traits });
@@ -108,9 +108,9 @@ it('fails a request during which the server loads another path', async () => {
 });
 
 it.each([
-  ['stamp', 0],
+  [{ source: 'all', storage: 'here', mounted: 'shared' }, 0],
   [undefined, 5],
-])('a model server with the files %s reports its start as %d', async (source, stoppedAt) => {
+])('a model server with the files %j reports its start as %d', async (stamp, stoppedAt) => {
   const { url } = await scriptedHttp({ '/v1/embeddings': json(VECTOR) });
-  expect((await embedder(url, {}, { lastAt: 5 }, async () => source)())?.instance).toMatchObject({ source, stoppedAt });
+  expect((await embedder(url, {}, { lastAt: 5 }, async () => stamp)())?.instance).toMatchObject({ ...stamp, stoppedAt });
 });

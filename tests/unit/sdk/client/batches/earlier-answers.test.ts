@@ -389,6 +389,7 @@ describe.each(['stored answers', 'the grid’s batches'])('a server that changes
 
   it.each([
     [{ source: '1' }, { source: '2' }, 'gpu-a has loaded other files'],
+    [{ storage: 's', mounted: '1' }, { storage: 's', mounted: '2', device: 'b' }, 'servers on gpu-a and gpu-b'],
     [{ model: '1' }, { model: '2' }, 'gpu-a has changed its model name'],
     [{ fingerprint: '1' }, { fingerprint: '2' }, 'asking again does not help'],
     [{ file: '1' }, { file: '2', device: 'b' }, 'gpu-a has the file "1", and gpu-b has the file "2"'],
@@ -403,13 +404,14 @@ describe.each(['stored answers', 'the grid’s batches'])('a server that changes
     expect((await grid.run(FILES, SAME, 'csv', again.stored)).text).toBe(tableOf('new'));
   });
 
-  it.each([{ local: 'another build', seen_at: 3, stopped_at: 2 }, { source: undefined }, { device: 'b', source: '2' }])(
-    'only by %j keeps its answers',
-    async (change) => {
-      const { grid, stored } = await afterFirstRow({ source: '1' }, { source: '1', ...change });
-      expect((await grid.run(FILES, SAME, 'csv', stored)).text).toBe(tableOf('old', 'new'));
-    },
-  );
+  it.each([
+    { local: 'another build', seen_at: 3, stopped_at: 2 },
+    { source: undefined },
+    { device: 'b', source: '2', storage: 'its own', mounted: '2' },
+  ])('only by %j keeps its answers', async (change) => {
+    const { grid, stored } = await afterFirstRow({ source: '1', storage: 's', mounted: '1' }, { source: '1', ...change });
+    expect((await grid.run(FILES, SAME, 'csv', stored)).text).toBe(tableOf('old', 'new'));
+  });
 
   it('is not hidden by a run on the first rows', async () => {
     const { grid, stored } = await afterFirstRow({ source: '1' }, { source: '2' });
