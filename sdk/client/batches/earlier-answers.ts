@@ -4,7 +4,7 @@ import type { Batch } from '../api/models.ts';
 import { hasEnded } from './progress.ts';
 import type { Questions } from './questions.ts';
 import { linesOfFile } from './responses.ts';
-import { asksAgain, listsAllRequests, type Requests, supersedes, type TableAnswers } from './table-answers.ts';
+import { asksAgain, listsAllRequests, type Requests, runOf, supersedes, type TableAnswers } from './table-answers.ts';
 import { cardOf, retried, type TableHost, type TablePlan } from './table-plan.ts';
 
 /**
@@ -42,6 +42,11 @@ export async function readEarlier(
   const isUsable = (id: string): boolean => !superseded.has(id);
   const running: Joinable[] = [];
 
+  function isUsableIn(batch: Batch, id: string): boolean {
+    const { run, at = -1 } = stored.askedAgain ?? {};
+    return isUsable(id) && !(batch.created_at <= at && runOf(batch) !== run && stored.answers.has(id));
+  }
+
   /** Returns the ids of the batch's requests. */
   async function readRunning(batch: Batch): Promise<string[]> {
     const all: string[] = [];
@@ -49,7 +54,7 @@ export async function readEarlier(
     const lines = linesOfFile<{ custom_id: string; body: Questions['limits'] }>(api, batch.input_file_id);
     for await (const { custom_id: id, body } of lines) {
       all.push(id);
-      if ((body.max_tokens ?? 0) >= (questions.limits.max_tokens ?? 0) && isUsable(id)) ids.push(id);
+      if ((body.max_tokens ?? 0) >= (questions.limits.max_tokens ?? 0) && isUsableIn(batch, id)) ids.push(id);
     }
     running.push({ batch, ids, size: all.length });
     return all;
@@ -62,7 +67,7 @@ export async function readEarlier(
     if (ids !== null) return ids;
     // A batch that has ended since has lost its input.
     if (!hasEnded(batch)) batch = await retried(host, () => api.batch(source.id));
-    const ended = await retried(host, () => answers.collect(batch, 'earlier', isUsable));
+    const ended = await retried(host, () => answers.collect(batch, 'earlier', (id) => isUsableIn(batch, id)));
     return listsAllRequests(batch) ? ended : null;
   }
 

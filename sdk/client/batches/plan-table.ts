@@ -69,7 +69,8 @@ export async function planTable(host: TableHost, packing: Packing, given: TableF
   const { kind, fingerprint, context_length: context } = model;
   const metadata = {
     table: tableOf(model),
-    prompt: digestOf(flags.prompt),
+    // Other placeholders or escapes may give the same requests.
+    prompt: digestOf(flags.prompt.replaceAll(/\{[^{}]*\}|[{}\\]/g, '')),
     model: model.id,
     name: name.slice(0, 200),
     card: JSON.stringify({ kind, fingerprint, context_length: context }),

@@ -19,7 +19,7 @@ type Origin = Pick<StoredAnswers, 'weights' | 'signs'>;
 
 const CHANGED = { reason: 'the model or its settings were changed during the run' };
 
-const runOf = ({ id, metadata }: Batch): string => metadata?.['run'] ?? id;
+export const runOf = ({ id, metadata }: Batch): string => metadata?.['run'] ?? id;
 export const asksAgain = ({ metadata }: Batch): boolean => metadata?.['ask_again'] === 'true';
 /** Whether the older answers to the batch's requests no longer count, even where it fails. */
 export const supersedes = (batch: Batch): boolean => asksAgain(batch) && batch.status !== 'cancelled';
@@ -61,7 +61,7 @@ export class TableAnswers {
 
   addStored(stored: StoredAnswers, isUsable: (id: string) => boolean): void {
     const { answers, weights } = stored;
-    const usable = [...answers].filter(([id]) => this.#requests.has(id) && !this.texts.has(id) && isUsable(id));
+    const usable = [...answers].filter(([id, text]) => text !== '' && this.#requests.has(id) && !this.texts.has(id) && isUsable(id));
     for (const [id, text] of usable) this.#add(id, text, stored);
     if (usable.length > 0) this.weights ??= weights;
   }

@@ -14,8 +14,10 @@ const SEARCHED_BATCHES = 100;
 export interface StoredAnswers {
   /** The ended batches whose answers are all among these, so that they need not be read again. */
   readonly batches: readonly string[];
-  /** By `custom_id`. */
+  /** By `custom_id`. Empty for a request that has lost its answer to `askedAgain`, and has no new one. */
   readonly answers: ReadonlyMap<string, string>;
+  /** Their latest run that asked again, which a colleague cannot list. Earlier batches do not count for the requests in `answers`. */
+  readonly askedAgain?: { readonly run: string; readonly at: number } | undefined;
   /** The newest batch, of any table, that their run knew. Later batches take precedence over these answers. */
   readonly newest?: Pick<Batch, 'id' | 'created_at'> | undefined;
   /** The digest or size that the server has listed with these answers. */

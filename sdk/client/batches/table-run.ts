@@ -11,7 +11,7 @@ import { freeNames, tableBytes, type TableFormat } from './output-table.ts';
 import { hasEnded, problemLines, progressMeter } from './progress.ts';
 import { CUT, DEFAULT_COLUMN, type Question, UNUSABLE } from './questions.ts';
 import { type Failure, failureLines } from './responses.ts';
-import { asksAgain, differ, type Problem, TableAnswers } from './table-answers.ts';
+import { asksAgain, differ, type Problem, runOf, TableAnswers } from './table-answers.ts';
 import { latestBatches, retried, type StoredAnswers, type TableHost, type TablePlan } from './table-plan.ts';
 import { distinctSigns } from './weight-doubts.ts';
 
@@ -126,7 +126,10 @@ export class TableRun {
     this.#askingAgain = 'sending';
     await this.#send(all);
     this.#askingAgain = 'sent';
-    this.#stored = { ...this.#stored, batches: [], answers: new Map(this.#storedOfOthers()) };
+    const [first] = this.batches;
+    const askedAgain = first ? { run: runOf(first), at: first.created_at } : this.#stored.askedAgain;
+    const discarded = Array.from(all, (id) => [id, ''] as const);
+    this.#stored = { ...this.#stored, batches: [], answers: new Map([...this.#storedOfOthers(), ...discarded]), askedAgain };
     await this.#host.onDiscarded?.(this.#stored);
   }
 
@@ -176,19 +179,21 @@ export class TableRun {
   get stored(): StoredAnswers {
     const newest = this.#newest && { id: this.#newest.id, created_at: this.#newest.created_at };
     const { collected, texts, weights, signs } = this.#answers;
-    return { batches: [...collected], answers: texts, newest, weights, signs, model: this.#plan.model };
+    const { answers: earlier, askedAgain } = this.#stored;
+    const discarded = askedAgain === undefined ? [] : [...this.#requests.keys()].filter((id) => earlier.has(id));
+    const answers = new Map([...discarded.map((id) => [id, ''] as const), ...texts]);
+    return { batches: [...collected], answers, askedAgain, newest, weights, signs, model: this.#plan.model };
   }
 
   /** Also has the stored answers of other rows. Later batches may have superseded those, so `newest` stays. */
   get storedWithOthers(): StoredAnswers {
     const stored = this.#stored;
-    const { model } = this.#plan;
-    const { texts, weights } = this.#answers;
+    const { model, answers, weights, signs: own = [] } = this.stored;
     // The next run finds this run's answers in their batches.
     if (differ(weights, stored.weights)) return stored;
     const others = this.#storedOfOthers();
-    const signs = distinctSigns([...((others.length > 0 && stored.signs) || []), ...this.#answers.signs]);
-    return { ...stored, answers: new Map([...others, ...texts]), weights: weights ?? stored.weights, signs, model };
+    const signs = distinctSigns([...((others.some(([, text]) => text !== '') && stored.signs) || []), ...own]);
+    return { ...stored, answers: new Map([...others, ...answers]), weights: weights ?? stored.weights, signs, model };
   }
 
   #storedOfOthers(): [id: string, answer: string][] {

@@ -173,7 +173,7 @@ it('a trial with other weights stores no answer that it has discarded', async ()
   const trial = await grid.plan(FILES, { ...AGAIN, limit: 1 }, undefined, stored);
   await trial.start();
   await trial.finish();
-  expect(trial.storedWithOthers.answers.size).toBe(0);
+  expect([...trial.storedWithOthers.answers.values()]).toEqual(['']);
 });
 
 it('asks before it joins a running batch', async () => {
@@ -419,5 +419,30 @@ describe.each(['stored answers', 'the grid’s batches'])('a server that changes
     await limited.start();
     await limited.finish();
     await expect(grid.run(FILES, SAME, 'csv', limited.storedWithOthers)).rejects.toThrow('other files');
+  });
+});
+
+describe('a discarded answer does not return', () => {
+  it.each([{}, { limit: 2 }])('from the batch of a colleague, after a failure with %j', async (flags) => {
+    const grid = unidentifiedGrid();
+    const { stored: old } = await grid.run(FILES);
+    grid.reply = (body) => (promptOf(body) === 'x' ? said('new') : busy());
+    const again = await grid.plan(FILES, { ...AGAIN, ...flags }, undefined, old);
+    await again.start();
+    await again.finish();
+    grid.api.batches = async () => ({ data: grid.batches.filter(({ id }) => id !== '1').toReversed() });
+    const { stored, failures } = await grid.run(FILES, SAME, 'csv', 'limit' in flags ? again.storedWithOthers : again.stored);
+    expect(failures).toMatchObject([{ reason: 'busy' }]);
+    grid.reply = () => said('new');
+    expect((await grid.run(FILES, SAME, 'csv', stored)).text).toBe(tableOf('new'));
+  });
+
+  it('if the prompt was spelled differently, and the new answers are deleted', async () => {
+    const grid = unidentifiedGrid();
+    await grid.run(FILES);
+    grid.reply = () => said('new');
+    await grid.run(FILES, { ...AGAIN, prompt: '{{text}}' });
+    delete grid.files[Number(grid.batches[1].output_file_id)];
+    expect((await grid.run(FILES, SAME)).text).toBe(tableOf('new'));
   });
 });
