@@ -442,7 +442,7 @@ describe('a discarded answer does not return', () => {
     await grid.run(FILES);
     grid.reply = () => said('new');
     await grid.run(FILES, { ...AGAIN, prompt: '{{text}}' });
-    delete grid.files[Number(grid.batches[1].output_file_id)];
+    grid.batches[1] = { ...grid.batches[1], output_file_id: 'deleted' };
     expect((await grid.run(FILES, SAME)).text).toBe(tableOf('new'));
   });
 });
