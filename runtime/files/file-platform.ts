@@ -58,6 +58,8 @@ export interface FilePlatform {
   readonly lstatSync: (location: string) => FileStats;
   /** Undefined if nothing is there. Other failures are thrown. */
   readonly statIfExists: (location: string) => FileStats | undefined;
+  /** The exact modification time. */
+  readonly nanosecondsOf: (location: string) => bigint;
   /** Throws if this process may not read the file that has these `stats`. */
   readonly checkReadable: (location: string, stats: FileStats) => void;
   readonly realpathSync: (location: string) => string;
@@ -91,6 +93,7 @@ const node: FilePlatform = {
   statSync: (location) => fs.statSync(location),
   lstatSync: (location) => fs.lstatSync(location),
   statIfExists: (location) => fs.statSync(location, { throwIfNoEntry: false }),
+  nanosecondsOf: (location) => fs.statSync(location, { bigint: true }).mtimeNs,
   checkReadable(location, { uid, mode }) {
     // The mode alone decides for the owner, which saves a system call for each file.
     if (uid !== USER || (mode & S_IRUSR) === 0) fs.accessSync(location, R_OK);
@@ -121,6 +124,7 @@ export const {
   existsSync,
   statSync,
   statIfExists,
+  nanosecondsOf,
   checkReadable,
   realpathSync,
   readlinkSync,

@@ -127,13 +127,33 @@ it('a retry after --apply does not compare the applied shards again', async () =
 });
 
 it('a work tree does not send the history of its excluded file, and an ordinary history needs no consent', async () => {
-  const { shell } = await home({ 'main/data/a.db': '1', 'main/.env.example': 'A=', 'main/token.py': '' });
+  const files = { 'main/data/a.db': '1', 'main/.env.example': 'API_KEY=changeme', 'main/token.py': '', 'main/.env': 'RATE=5' };
+  const { shell } = await home(files);
   const commit = 'git -c user.name=A -c user.email=a@example.com commit -qm';
-  await shell(`cd ../main; git init -q; git add .; ${commit} a; git rm -q token.py .env.example; ${commit} b; git worktree add -q ../tree`);
-  const run = (flags: string) => shell(`cd ../tree; corpgrid run ${flags} -- git log -1 --format=%s`);
-  expect(await run('--capture --exclude data/a.db')).toMatchObject({ stdout: '', stderr: expect.stringContaining('which has data/a.db') });
-  const plain = await shell('cd ../main; corpgrid run -- git log -1 --format=%s');
-  expect(plain, plain.stderr).toMatchObject({ code: 0, stdout: 'b\n' });
+  await shell(
+    `cd ../main; git init -q; git add .; ${commit} a; git rm -q token.py .env; ${commit} b; git tag v1; git worktree add -q ../tree`,
+  );
+  const run = (folder: string, words: string) => shell(`cd ../${folder}; corpgrid run ${words}`);
+  expect(await run('main', '--exclude data -- git log -1 --format=%s')).toMatchObject({ code: 0, stdout: 'b\n' });
+  await shell('git -C ../main gc -q');
+  expect(await run('tree', '--capture --exclude data/a.db -- git log -1')).toMatchObject({
+    stdout: '',
+    stderr: expect.stringContaining('which has data/a.db'),
+  });
+  const plain = await run('main', '-- git describe --tags --dirty');
+  expect(plain, plain.stderr).toMatchObject({ code: 0, stdout: 'v1\n' });
+});
+
+it('gives no file a later time than it has', async () => {
+  const { shell } = await home({});
+  const fractions = ['000000000', '123455020', '123456300', '123456700', '123456950', '999999950'];
+  for (const each of fractions) await shell(`touch -d @1800000000.${each} f${each}`);
+  const times = (await shell('corpgrid run -- sh -c "stat -c %.9Y f*"')).stdout.trim().split('\n');
+  const earlier = times.map((time, n) => Number(fractions[n]) - Number(time.replace('1800000000.', '')));
+  expect(
+    earlier.map((ns) => ns >= 0 && ns < 2000),
+    times.join(),
+  ).toEqual(fractions.map(() => true));
 });
 
 it('the advice for hidden files completes a move', async () => {
@@ -148,8 +168,13 @@ const TOKEN = `API_TOKEN=ghp_${'aB3'.repeat(12)}\n`;
 it.for([
   ['echo 1 > patients.db', '--exclude patients.db', 'patients.db'],
   [`echo ${TOKEN.trim()} > settings.py`, '', 'settings.py'],
-  ['echo key > id_rsa; git add .; git commit -qm key; git rm -q id_rsa', '', 'id_rsa'],
-  ['git add .; git commit -qm a; echo A=1 > .env.local; git add .; git commit -qm b; git reset -q --hard HEAD~; : > b', '', '.env.local'],
+  [`echo ${TOKEN.trim()} > .env; git add .; git commit -qm key; git rm -q .env`, '', '.env'],
+  [`mkdir .deploy; echo ${TOKEN.trim()} > .deploy/vars.sh`, '', '.deploy/vars.sh'],
+  [
+    `git add .; git commit -qm a; echo ${TOKEN.trim()} > .env.local; git add .; git commit -qm b; git reset -q --hard HEAD~; : > b`,
+    '',
+    '.env.local',
+  ],
 ])('a repair does not send git’s history unasked after `%s`', async ([change, flags, name]) => {
   const { shell } = await home({ 'project/a.txt': '' });
   const author = 'export GIT_{AUTHOR,COMMITTER}_NAME=A GIT_{AUTHOR,COMMITTER}_EMAIL=a@example.com';

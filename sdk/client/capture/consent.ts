@@ -12,7 +12,7 @@ import { cacheName, EMPTY_LIST, readCaptureList, writeCaptureList } from './capt
 import { groupOf, shortPath } from './capture-summary.ts';
 import { CapturedFiles } from './captured-files.ts';
 import type { CheckedShard, Difference } from './checked-shard.ts';
-import { repositoriesOf, withheldIn } from './git-history.ts';
+import { byRepository, withheldIn } from './git-history.ts';
 
 /** Asks before a repair sends what may be private, or what only a machine has named. */
 
@@ -80,9 +80,11 @@ export async function withMissed(files: CapturedFiles, marked: readonly CheckedS
 
 /** @throws GridError if these files have git objects with withheld contents, unless the user agrees */
 export async function confirmHistory({ base, tree }: CapturedFiles): Promise<void> {
-  for (const repository of repositoriesOf([...tree.files.keys()].filter((location) => !base.secrets.isNamed(location)))) {
+  for (const [repository, files] of byRepository([...tree.files.keys()].filter((location) => !base.secrets.isNamed(location)))) {
     const folder = shortPath(repository, base.capture);
-    const names = withheldIn(repository, base)?.map((location) => shortPath(location, base.capture)) ?? ['files that git cannot list'];
+    const names = withheldIn(repository, files, base)?.map((location) => shortPath(location, base.capture)) ?? [
+      'files that git cannot list',
+    ];
     // A further such file needs a new consent.
     const consent = names.length === 0 ? [] : [`${folder} with ${counted(names.length, 'excluded or secret-looking file')}`];
     if ((await agrees(base, consent, `Git’s history has ${listed(names)}`)) === true) continue;

@@ -1,10 +1,11 @@
 import path from 'node:path';
 
+import { ifPossible } from '#runtime/errors.ts';
 import { readScan, writeScan } from '#runtime/files/scan-cache.ts';
 
-import { isPackageSource, isSecretName, isSecretPath } from '../file-rules/secrets.ts';
-import { REASONS } from '../pack/left-out.ts';
-import { askGit, trackedIn } from '../pack/workdir/user-setup.ts';
+import { PATTERNS } from '../file-rules/patterns.ts';
+import { isPackageSource, isSecretFile, isSecretName, START_BYTES } from '../file-rules/secrets.ts';
+import { askGit } from '../pack/workdir/user-setup.ts';
 import type { CaptureBase } from './capture-base.ts';
 import { cacheName } from './capture-list.ts';
 
@@ -12,11 +13,18 @@ import { cacheName } from './capture-list.ts';
 
 const OBJECT = /^(.*[/\\]\.git(?:[/\\]modules[/\\].+?)?)(?:[/\\]lfs)?[/\\]objects[/\\]/;
 const ALL_COMMITS = ['--all', '--reflog'];
-const NAMES = ['-m', '--root', '--no-renames', '--no-show-signature', '--format=', '--name-only', '-z'];
+const CHANGES = ['-m', '--root', '--no-renames', '--no-show-signature', '--format=', '--raw', '--no-abbrev', '-z'];
+/** A file's new object and its path, as `log` and `ls-files --stage` print them. */
+const VERSION = /([\da-f]{40,64}) (?:[AMT]\0|\d\t)([^\0]+)/g;
+const LOOSE = /(?<!lfs)[/\\]objects[/\\]([\da-f]{2})[/\\]([\da-f]+)$/;
 
-/** The git folders that have these files among their objects. */
-export function repositoriesOf(locations: readonly string[]): Set<string> {
-  return new Set(locations.flatMap((location) => OBJECT.exec(location)?.[1] ?? []));
+/** `isSecret` is judged only if the path looks secret. */
+type Version = readonly [object: string, name: string, isSecret: boolean];
+
+/** Those of these files that hold objects, by their git folder. */
+export function byRepository(locations: readonly string[]): Map<string, string[]> {
+  const objects = locations.filter((location) => OBJECT.test(location) && !/[/\\]objects[/\\]info[/\\]/.test(location));
+  return Map.groupBy(objects, (location) => OBJECT.exec(location)?.[1] ?? '');
 }
 
 /** That of a submodule is in its settings, and the project may be a further work tree. */
@@ -26,29 +34,46 @@ function workTreeOf(repository: string, project: string): string {
   return path.resolve(repository, isOfProject ? top : askGit(repository, 'config', 'core.worktree')?.trimEnd() || '..');
 }
 
-/** The paths in all commits. Undefined if git cannot list them. */
-function committedIn(repository: string): string[] | undefined {
-  const scan = cacheName('history', repository);
-  const tips = askGit(repository, 'rev-list', '--no-walk', ...ALL_COMMITS);
-  const [knownTips, ...known] = readScan(scan)?.split('\0') ?? [];
-  if (tips !== undefined && tips === knownTips) return known;
-  const listed = askGit(repository, 'log', ...ALL_COMMITS, ...NAMES);
-  if (tips === undefined || listed === undefined) return undefined;
-  const names = [...new Set(listed.split('\0'))].filter(Boolean);
-  writeScan(scan, [tips, ...names].join('\0'));
-  return names;
+function versionsOf(repository: string, listing: string): Version[] {
+  const found = new Map(Array.from(listing.matchAll(VERSION), ([, object = '', name = '']) => [object + name, { object, name }]));
+  return Array.from(found.values(), ({ object, name }) => {
+    const text = isSecretName(name) && !isPackageSource(name) ? askGit(repository, 'cat-file', 'blob', object) : undefined;
+    return [object, name, text !== undefined && isSecretFile(name, text.slice(0, START_BYTES))];
+  });
 }
 
-/** The local paths of the excluded and secret-looking files in a repository's objects. Undefined if they are unknown. */
-export function withheldIn(repository: string, { packing, workdir, disk, secrets }: CaptureBase): string[] | undefined {
+/** The files of all commits. Undefined if git cannot list them. */
+function committedIn(repository: string): Version[] | undefined {
+  const scan = cacheName('history', repository, PATTERNS);
+  const tips = askGit(repository, 'rev-list', '--no-walk', ...ALL_COMMITS);
+  const known = ifPossible(() => JSON.parse(readScan(scan) ?? '') as { tips: string; versions: Version[] });
+  if (known?.tips === tips) return known?.versions;
+  const listing = tips === undefined ? undefined : askGit(repository, 'log', ...ALL_COMMITS, ...CHANGES);
+  const versions = listing === undefined ? undefined : versionsOf(repository, listing);
+  if (versions !== undefined) writeScan(scan, JSON.stringify({ tips, versions }));
+  return versions;
+}
+
+/** The local paths of the excluded and secret-looking files in these files of a repository's objects. Undefined if they are unknown. */
+export function withheldIn(
+  repository: string,
+  files: readonly string[],
+  { workdir, disk, secrets, sent }: CaptureBase,
+): string[] | undefined {
   const top = workTreeOf(repository, workdir);
-  const leftOut = new Set(packing.leftOut.flatMap(({ path: name, reason }) => (reason === REASONS.secret ? path.join(workdir, name) : [])));
-  function isWithheld(name: string): boolean {
-    const location = path.join(top, name);
-    if (disk.excluded.has(location) || leftOut.has(location)) return true;
-    if (!isSecretPath(name) || isPackageSource(name) || secrets.isNamed(location)) return false;
-    return disk.find(location) === undefined ? isSecretName(name) : secrets.hasAt(location);
-  }
   const committed = committedIn(repository);
-  return committed && [...new Set([...committed, ...trackedIn(top)])].filter(isWithheld).map((name) => path.join(top, name));
+  if (committed === undefined) return undefined;
+  const loose = new Set(files.map((location) => LOOSE.exec(location)?.slice(1).join('')));
+  const hasPack = loose.has(undefined);
+  const all = [...committed, ...versionsOf(repository, askGit(top, 'ls-files', '--stage', '-z') ?? '')];
+  const byPath = Map.groupBy(
+    all.filter(([object]) => hasPack || loose.has(object)),
+    ([, name]) => path.join(top, name),
+  );
+  function isWithheld(location: string): boolean {
+    if (disk.excluded.has(location)) return true;
+    if (secrets.isNamed(location)) return false;
+    return byPath.get(location)?.some(([, , isSecret]) => isSecret) === true || (!sent.has(location) && secrets.hasAt(location));
+  }
+  return [...byPath.keys()].filter(isWithheld);
 }

@@ -25,6 +25,10 @@ const SECRET_ASSIGNMENT = sharedPattern('secretAssignment');
 const SECRET_VALUES = [sharedPattern('secretValue'), sharedPattern('secretParameter'), ACCESS_TOKEN];
 /** Each match of `ACCESS_TOKEN` or `SECRET_SETTING` has one of these. Most data files have none, which is much faster to find out. */
 const TOKEN_MARKS = ['_', 'glpat-', 'xox', 'pypi-', 'sk-', 'AKIA', 'ASIA', 'AIza', '.eyJ', '.com/'];
+/** A file such as `.env.example`, and the values in it that its user must replace. */
+const TEMPLATE = /\benv\.(example|sample|template|dist)$/i;
+const PLACEHOLDER =
+  /= *["']?((change|replace)[-_ ]?(me|this)|your[-_ ][a-z_ -]+|<[a-z_ -]+>|x{3,}|\.{3}|todo|example|secret|password)["']? *$/gim;
 /** A long word with a letter and a digit. */
 const KEY_LIKE = /(?=[\w+/=-]{0,15}\d)(?=[\w+/=-]{0,15}[a-z])[\w+/=-]{16}/i;
 const SETTING_MARKS = [':', '=', '<'];
@@ -34,11 +38,9 @@ export function isSecretPath(path: string): boolean {
   return CREDENTIAL_FILE.test(path) || SECRET_WORD.test(path) || MAYBE_SECRET_FILE.test(path) || VARIABLES_FILE.test(path);
 }
 
-/** Like `isSecretPath`, but a word such as "token" counts only for a file of settings, and an example of variables does not. */
+/** Like `isSecretPath`, but a word such as "token" counts only for a file of settings. */
 export function isSecretName(path: string): boolean {
-  return (
-    MAYBE_SECRET_FILE.test(path) || isSecretFile(path, '') || (VARIABLES_FILE.test(path) && !/example|sample|template|dist$/i.test(path))
-  );
+  return MAYBE_SECRET_FILE.test(path) || VARIABLES_FILE.test(path) || isSecretFile(path, '');
 }
 
 /** Whether a file belongs to an installed package, such as one in `node_modules`. Its keys are public examples. */
@@ -70,7 +72,8 @@ export function startOf(location: string): string {
  * Whether a file looks secret, by its path and its `startOf`: it has the name of a credential file, a private key or a well-known token, or
  * it is a configuration file with a password or a secret-looking name. Certificates and public keys are not secret.
  */
-export function isSecretFile(path: string, start: string, isExecutable = false): boolean {
+export function isSecretFile(path: string, given: string, isExecutable = false): boolean {
+  const start = TEMPLATE.test(path) && Buffer.byteLength(given) < START_BYTES ? given.replaceAll(PLACEHOLDER, '=') : given;
   const parts = path.split('/');
   const name = parts.at(-1) ?? '';
   const has = (mark: string): boolean => start.includes(mark);

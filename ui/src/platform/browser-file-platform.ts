@@ -80,6 +80,7 @@ const browser: FilePlatform = {
   statSync: (location) => statsOf(nodeAt(location)),
   lstatSync: (location) => statsOf(nodeAt(location)),
   statIfExists: (location) => (browser.existsSync(location) ? browser.statSync(location) : undefined),
+  nanosecondsOf: (location) => BigInt(Math.floor(browser.statSync(location).mtimeMs)) * 1_000_000n,
   checkReadable: (location) => void nodeAt(location),
   realpathSync(location) {
     nodeAt(location);
@@ -134,6 +135,7 @@ export const {
   existsSync,
   statSync,
   statIfExists,
+  nanosecondsOf,
   checkReadable,
   realpathSync,
   readlinkSync,

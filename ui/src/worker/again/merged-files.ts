@@ -160,7 +160,7 @@ export class MergedFiles {
       // A browser does not know a file's mode.
       if (before?.type === 'file') Object.assign(entry, { executable: before.executable, mode: before.mode });
       const isEqual = before?.type === 'file' && before.sha256 === entry.sha256;
-      const found = { ...entry, path: name, location, modifiedMs: file.lastModified };
+      const found = { size: entry.size, executable: entry.executable, path: name, location, modifiedMs: file.lastModified };
       if (!isEqual && !isInput && !getsShard && (await withholdSecrets(packing, [found])).size > 0) continue;
       this.added.set(path, entry);
       this.times.set(path, file.lastModified);
