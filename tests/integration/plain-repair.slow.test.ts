@@ -180,7 +180,7 @@ it.for([
   const author = 'export GIT_{AUTHOR,COMMITTER}_NAME=A GIT_{AUTHOR,COMMITTER}_EMAIL=a@example.com';
   await shell(`bash -c '${author}; git init -q; ${change}; git add .; git commit -qm last; git gc -q'`);
   const run = (more: string) => shell(`corpgrid run ${flags} ${more} -- git log -1 --format=%s`);
-  expect(await run('')).toMatchObject({ code: 1, stderr: expect.stringContaining(`history, which has ${name}; add --input .git`) });
+  expect(await run('')).toMatchObject({ code: 1, stderr: expect.stringContaining(`history, which has ${name}; add --input .git, or`) });
   expect(await run('--input .git')).toMatchObject({ code: 0, stdout: 'last\n' });
 });
 
@@ -201,9 +201,19 @@ it.for([
   ['ln -s e.txt ../ext/latest; ln -s ../ext in', 'in/latest'],
 ])('a repair keeps the input of `%s`', async ([links, name]) => {
   const { shell } = await home({ 'ext/e.txt': 'e', other: 'o' });
-  const run = await shell(`${links}; corpgrid run --input in -- sh -c 'cat ${name} ../other; readlink in'`);
-  expect(run, run.stderr).toMatchObject({ code: 0, stdout: expect.stringMatching(/^eo\.\.\/ext/), warnings: [] });
-  expect(run.stderr).not.toContain('not checked');
+  const run = await shell(`${links}; corpgrid run --input in -- cat ${name} ../other`);
+  expect(run, run.stderr).toMatchObject({ code: 0, stdout: 'eo', warnings: [] });
+});
+
+it('loses no output below a link of the project in a repair', async () => {
+  const { shell } = await home({ 'ext/e.txt': 'e', other: 'o' });
+  const run = (flags: string) =>
+    shell(
+      `ln -sfn ../ext in; corpgrid run ${flags} --output 'in/*.out' --output r.out -- sh -c 'cat in/e.txt ../other | tee in/a.out > r.out'`,
+    );
+  expect(await run('')).toMatchObject({ code: 1, stderr: expect.stringContaining('name it with --input') });
+  const repaired = await run('--input in');
+  expect([repaired.code, (await shell('cat results/in/a.out')).stdout], repaired.stderr).toEqual([0, 'eo']);
 });
 
 it.for(["--each 'd/*' --exclude private", "--input d/l --exclude '**/private/**'", "--each '../private/sub/*' --exclude private"])(

@@ -7,6 +7,7 @@ import { GridError, ifPossible } from '#runtime/errors.ts';
 import { linkProblem, parentsOf } from '#runtime/files/relative-path.ts';
 
 import { SystemTree } from '../installed/system-tree.ts';
+import { isCapturedInAdvance } from '../pack/capture-obstacle.ts';
 import { pathBelow } from '../pack/find-inputs.ts';
 import { folderEntry } from '../pack/walk-files.ts';
 import type { Tree } from '../pack/walk-tree.ts';
@@ -23,7 +24,7 @@ const namesIn = (folder: string): string[] => ifPossible(() => readdirSync(folde
 
 /** @throws GridError BAD_SPEC */
 export async function selectFiles(
-  { packing, inputs, capture, secrets, disk, maySend }: CaptureBase,
+  { packing, job, inputs, capture, secrets, disk, maySend }: CaptureBase,
   list: CaptureList,
 ): Promise<SystemTree> {
   const tree = new SystemTree('all');
@@ -46,7 +47,9 @@ export async function selectFiles(
   for (const location of [capture.scope === undefined ? '/etc/localtime' : [], capture.workdir].flat()) tree.follow(location);
   const linksTo = (input: string): string[] =>
     parentsOf(`${input}/`).filter((step) => pathBelow(capture.workdir, step) && tree.links.has(step));
-  const placed = inputs.filter((input) => capture.scope === undefined || linksTo(input).length > 0);
+  // A repair leaves the copy in the place of a link that --input names, so that the outputs below it still return.
+  const copied = isCapturedInAdvance(job) ? [] : inputs.filter((input) => linksTo(input).at(-1) === input);
+  const placed = inputs.filter((input) => capture.scope === undefined || (linksTo(input).length > 0 && !copied.includes(input)));
   for (const input of placed) await walk(tree.follow(input) ?? input);
   // A sandbox without captured files outside the project makes that link itself.
   const isOuter = (location: string): boolean => (pathBelow(capture.workdir, location) ?? pathBelow(location, capture.workdir)) === null;
@@ -62,9 +65,8 @@ export async function selectFiles(
     if (secrets.has(file)) tree.refuse(file.location, 'looks secret');
     if (packing.isPauseDue) await packing.pause();
   }
-  // The copy of such an input stays in the place of its link.
-  for (const input of placed.filter((each) => !tree.has(disk.find(each)?.real ?? each)))
-    for (const link of linksTo(input)) tree.links.delete(link);
+  const unsent = placed.filter((input) => !tree.has(disk.find(input)?.real ?? input));
+  for (const link of [...copied, ...unsent.flatMap(linksTo)]) tree.links.delete(link);
   return tree;
 }
 

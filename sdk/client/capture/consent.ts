@@ -88,7 +88,9 @@ export async function confirmHistory({ base, tree }: CapturedFiles): Promise<voi
     // A further such file needs a new consent.
     const consent = names.length === 0 ? [] : [`${folder} with ${counted(names.length, 'excluded or secret-looking file')}`];
     if ((await agrees(base, consent, `Git’s history has ${listed(names)}`)) === true) continue;
-    const fix = `add --input ${folder} to send it, agree on a terminal, or hide that folder with --exclude`;
+    // An input from elsewhere would arrive under another path.
+    const option = pathBelow(base.workdir, repository) ? `add --input ${folder}, or ` : '';
+    const fix = `${option}run the command once on a terminal to agree. --exclude ${folder} hides it`;
     throw new GridError('CONFLICT', `the command reads git’s history, which has ${listed(names)}; ${fix}`);
   }
 }

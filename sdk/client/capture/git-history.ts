@@ -1,3 +1,4 @@
+import { existsSync } from 'node:fs';
 import path from 'node:path';
 
 import { ifPossible } from '#runtime/errors.ts';
@@ -11,7 +12,7 @@ import { cacheName } from './capture-list.ts';
 
 /** Git's objects have the contents of every file that was ever added, also of those that a job excludes or withholds. */
 
-const OBJECT = /^(.*[/\\]\.git(?:[/\\]modules[/\\].+?)?)(?:[/\\]lfs)?[/\\]objects[/\\]/;
+const OBJECT = /^(.*?)(?:[/\\]lfs)?[/\\]objects[/\\](?:pack|[\da-f]{2})[/\\]/;
 const ALL_COMMITS = ['--all', '--reflog'];
 const CHANGES = ['-m', '--root', '--no-renames', '--no-show-signature', '--format=', '--raw', '--no-abbrev', '-z'];
 /** A file's new object and its path, as `log` and `ls-files --stage` print them. */
@@ -23,8 +24,8 @@ type Version = readonly [object: string, name: string, isSecret: boolean];
 
 /** Those of these files that hold objects, by their git folder. */
 export function byRepository(locations: readonly string[]): Map<string, string[]> {
-  const objects = locations.filter((location) => OBJECT.test(location) && !/[/\\]objects[/\\]info[/\\]/.test(location));
-  return Map.groupBy(objects, (location) => OBJECT.exec(location)?.[1] ?? '');
+  const groups = Map.groupBy(locations, (location) => OBJECT.exec(location)?.[1] ?? '');
+  return new Map(groups.entries().filter(([folder]) => folder !== '' && existsSync(path.join(folder, 'HEAD'))));
 }
 
 /** That of a submodule is in its settings, and the project may be a further work tree. */
