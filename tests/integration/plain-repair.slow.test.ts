@@ -33,6 +33,8 @@ it.for(['', '--clean', '--cache'])('shards that read each other’s files are re
   expect((await grid.client.job(second.jobs[0])).reused).toBe(flag === '--cache' ? 3 : undefined);
 });
 
+const TOKEN = `API_TOKEN=ghp_${'aB3'.repeat(12)}\n`;
+
 it('keeps the results of other shards verifiable, and forgets what is gone', async () => {
   const { shell } = await home({ 'lib/1': 'one\n', 'project/go.sh': 'cat ~/lib/$1 2>/dev/null || echo none' });
   const run = await shell('corpgrid run --array 0-1 -- sh go.sh {index}');
@@ -144,6 +146,37 @@ it('a work tree does not send the history of its excluded file, and an ordinary 
   expect(plain, plain.stderr).toMatchObject({ code: 0, stdout: 'v1\n' });
 });
 
+it.for(['', '--capture'])('git finds the repository above the project with "%s"', async (flags) => {
+  const { shell } = await home({ 'repo/p/a': '' });
+  await shell('cd ../repo; git init -q; git add .; git -c user.name=A -c user.email=a@example.com commit -qm a; git tag v1');
+  const run = await shell(`cd ../repo/p; corpgrid run ${flags} -- sh -c 'git describe --tags || echo unknown'`);
+  expect(run, run.stderr).toMatchObject({ code: 0, stdout: 'v1\n' });
+});
+
+it('asks for a hidden folder by its own name', async () => {
+  const { shell } = await home({ 'a/b/.notes/n': '1' });
+  expect(await shell('corpgrid run -- cat ../a/b/.notes/n')).toMatchObject({
+    code: 1,
+    miss: expect.stringContaining('sending ~/a/b/.notes/ needs'),
+  });
+});
+
+it.for(['cat ../conf/a.env', 'cat conf/*', 'cat chain.env'])(
+  '`%s` does not succeed without a secret in a visible folder',
+  async (script) => {
+    const { shell } = await home({ 'conf/a.env': TOKEN, 'conf/b.env': 'B=1', n: '1' });
+    await shell('ln -s ../conf conf; ln -s a.env ../conf/now; ln -s ../conf/now chain.env');
+    const run = await shell(`corpgrid run -- sh -c 'cat ../n; ${script}; true'`);
+    expect(run, run.stderr).toMatchObject({ code: 1, miss: expect.stringContaining('looks secret') });
+  },
+);
+
+it('an input may be a file that an earlier repair has sent', async () => {
+  const { shell } = await home({ 'data/a': '1', 'project/s.sh': 'cat ../data/a' });
+  const run = await shell('corpgrid run -- sh s.sh; corpgrid run --input ../data/a -- sh s.sh');
+  expect(run, run.stderr).toMatchObject({ code: 0, stdout: '11' });
+});
+
 it('gives no file a later time than it has', async () => {
   const { shell } = await home({});
   const fractions = ['000000000', '123455020', '123456300', '123456700', '123456950', '999999950'];
@@ -162,8 +195,6 @@ it('the advice for hidden files completes a move', async () => {
   const applied = await shell(`corpgrid results ${job} --apply --hidden > /dev/null && find d -type f | sort`);
   expect(applied, applied.stderr).toMatchObject({ code: 0, stdout: 'd/a.done/.meta\nd/a.done/x\nd/b.done/x\n' });
 });
-
-const TOKEN = `API_TOKEN=ghp_${'aB3'.repeat(12)}\n`;
 
 it.for([
   ['echo 1 > patients.db', '--exclude patients.db', 'patients.db'],

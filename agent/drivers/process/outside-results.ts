@@ -67,7 +67,7 @@ export async function lostResults(borrowed: BorrowedSandbox, { outputs = [] }: P
       return original?.kind === 'link' || hasTime(mtimeMs, undefined) || seenAs.includes(location) || location.lastIndexOf('/') === 0;
     // A mount point is empty, and has the default time. `strip -p` keeps the time.
     const givenSize = original?.kind === 'file' ? ifPossible(() => lstatSync(path.join(original.layer, original.path)).size) : undefined;
-    if ((original === undefined ? size === 0 : size === (givenSize ?? size)) && hasTime(mtimeMs, original?.time)) return true;
+    if ((size === 0 || (original !== undefined && size === (givenSize ?? size))) && hasTime(mtimeMs, original?.time)) return true;
     movedByName ??= Map.groupBy(
       [...shared.entries.values()].filter((entry) => isBelowLink(borrowed, entry.path)),
       (entry) => path.posix.basename(entry.path),

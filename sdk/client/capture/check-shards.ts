@@ -174,7 +174,8 @@ export class ShardChecker {
     const exclusion = this.disk.excluded.matchOf(named);
     const isDoubtful = exclusion === 'name' && kind === 'missing' && counts(named, this.#origin, this.#home);
     if (exclusion !== undefined) return isDoubtful && this.disk.find(named) !== undefined ? differenceAt('excluded', named) : undefined;
-    const inProject = kind === 'missing' && this.disk.find(named) && this.#secrets.hasAt(named) ? this.#nameInProject(named) : undefined;
+    const inProject =
+      ['missing', 'unsent'].includes(kind) && this.disk.find(named) && this.#secrets.hasAt(named) ? this.#nameInProject(named) : undefined;
     if (inProject !== undefined) return differenceAt('secret', inProject);
     return kind === 'unsent' || counts(named, this.#origin, this.#home) ? this.#compareEntry(kind, named, detail) : undefined;
   }
@@ -239,7 +240,8 @@ export class ShardChecker {
     if (kind !== 'unsent' && this.#isNew(stats)) return kind === 'missing' && stats.isFile() && !isWritten ? 'saved' : undefined;
     const isInHome = pathBelow(this.#home, location) !== null && pathBelow(this.#origin.root, location) === null;
     const target = stats.isSymbolicLink() ? this.disk.find(location)?.real : undefined;
-    if (this.#secrets.hasAt(target ?? location)) return isInHome ? undefined : { kind: 'secret', location, named };
+    const isOfTool = isInHome && pathBelow(this.#home, location)?.startsWith('.');
+    if (this.#secrets.hasAt(target ?? location)) return isOfTool ? undefined : { kind: 'secret', location, named };
     const isOfSettings = isInHome && SETTINGS_FOLDER.test(pathBelow(this.#home, location) ?? '');
     if (isOfSettings && kind === 'created' && stats.isDirectory() && this.disk.namesIn(location).length === 0) return undefined;
     const isUnreadable = stats.isFile() && ifPossible(() => (accessSync(location, constants.R_OK), true)) === undefined;

@@ -6,6 +6,7 @@ import { parentsOf } from '#runtime/files/relative-path.ts';
 import { INSTALLED } from '../missed/counted-paths.ts';
 import { counted, listed } from '../pack/amounts.ts';
 import { pathBelow } from '../pack/find-inputs.ts';
+import { repositoryOf } from '../pack/git-ignore.ts';
 import { isFolder } from '../pack/walk-files.ts';
 import type { CaptureBase } from './capture-base.ts';
 import { cacheName, EMPTY_LIST, readCaptureList, writeCaptureList } from './capture-list.ts';
@@ -33,15 +34,21 @@ export async function withConsent(files: CapturedFiles, misses: readonly Differe
   const { workdir, capture, secrets, sent } = base;
   const home = base.disk.find(base.home)?.real ?? base.home;
   const packages = new Set(list.packages);
+  const top = repositoryOf(workdir) ?? home;
+  // `confirmHistory` judges the repository that the project is in, unless that keeps the home folder.
+  const isOfRepository = (location: string): boolean =>
+    pathBelow(top, home) === null && pathBelow(path.join(top, '.git'), location) !== null;
   function isPrivate(location: string): boolean {
     const name = pathBelow(home, location) ?? '';
     const isOfProject = pathBelow(workdir, location) !== null && pathBelow(workdir, home) === null;
-    if (!/(^|\/)\./.test(name) || isOfProject || sent.has(location) || INSTALLED.test(name)) return false;
+    if (!/(^|\/)\./.test(name) || isOfProject || isOfRepository(location) || sent.has(location) || INSTALLED.test(name)) return false;
     return !secrets.isNamed(location) && !parentsOf(`${location}/`).some((step) => packages.has(step));
   }
   const hidden = [...tree.files.keys(), ...tree.links.keys(), ...list.listed.map((folder) => `${folder}/`)].filter(isPrivate);
   // The names start at the home folder, also if that is the project.
-  const names = [...new Set(hidden.map((location) => groupOf(location, { ...capture, workdir: '/', home })))];
+  const view = { ...capture, workdir: '/', home };
+  const nameOf = (location: string): string => /^~\/[^.].*?\/\.[^/]*\/?/.exec(shortPath(location, view))?.[0] ?? groupOf(location, view);
+  const names = [...new Set(hidden.map(nameOf))];
   const answer = await agrees(base, names, 'The command reads hidden files of your home folder');
   if (answer === true) return files;
   const open = (locations: readonly string[]): string[] => locations.filter((each) => !isPrivate(each));

@@ -1,4 +1,4 @@
-import { existsSync, readFileSync, realpathSync } from 'node:fs';
+import { existsSync, readFileSync, realpathSync, statSync } from 'node:fs';
 import { homedir, hostname, userInfo } from 'node:os';
 import path from 'node:path';
 
@@ -12,6 +12,7 @@ import { isSecretVariable } from '../file-rules/secrets.ts';
 import { sharedPattern } from '../file-rules/patterns.ts';
 import { searchedFolders, type Variables } from '../installed/locate-program.ts';
 import type { PackedEnvironment } from '../pack/environment/packed-environment.ts';
+import { repositoryOf } from '../pack/git-ignore.ts';
 import type { PackedObject } from '../pack/packed-object.ts';
 import { zoneAndLocale } from './zone-and-locale.ts';
 
@@ -106,6 +107,13 @@ function terminalType(local: string | undefined, env: Variables): Variable[] {
   return [['TERM', local === 'dumb' ? local : 'xterm-256color']];
 }
 
+/** In a sandbox the project is a file system of its own, at whose top git would stop its search for the repository. */
+function gitDiscovery(workdir: string, local: Variables): Variable[] {
+  const name = 'GIT_DISCOVERY_ACROSS_FILESYSTEM';
+  const top = name in local ? null : repositoryOf(path.dirname(workdir));
+  return top !== null && statSync(top).dev === statSync(workdir).dev ? [[name, '1']] : [];
+}
+
 /** The names of the largest variables, without which the others fit into `MAX_SHARED_BYTES`. */
 function tooLargeOf(variables: readonly Variable[]): string[] {
   const sizes = variables.map((each) => ({ name: each[0], bytes: Buffer.byteLength(JSON.stringify(each).replaceAll('{', '\\u007b')) }));
@@ -137,7 +145,7 @@ export function userSettings(workdir: string, job: FileWork, local: Variables, s
   const { variables: replaced, files } = scope === undefined ? {} : zoneAndLocale({ ...local, ...env });
   const given = Object.entries({ ...local, ...replaced, PATH: pathOf(local, workdir), HOME: scope === undefined ? home : undefined })
     .flatMap(([name, value]): Variable[] => (value === undefined || isOwn(name, value) ? [] : [[name, value]]))
-    .concat(terminalType(local['TERM'], env))
+    .concat(terminalType(local['TERM'], env), gitDiscovery(workdir, { ...local, ...env }))
     .sort(([a], [b]) => (a < b ? -1 : 1));
   const secret = given.flatMap(([name, value]) => (isSecretVariable(name, value) ? name : []));
   const changing = given.flatMap(([name]) => (job.cache === true && OF_THIS_RUN.test(name) ? name : []));

@@ -28,7 +28,7 @@ const TOKEN_MARKS = ['_', 'glpat-', 'xox', 'pypi-', 'sk-', 'AKIA', 'ASIA', 'AIza
 /** A file such as `.env.example`, and the values in it that its user must replace. */
 const TEMPLATE = /\benv\.(example|sample|template|dist)$/i;
 const PLACEHOLDER =
-  /= *["']?((change|replace)[-_ ]?(me|this)|your[-_ ][a-z_ -]+|<[a-z_ -]+>|x{3,}|\.{3}|todo|example|secret|password)["']? *$/gim;
+  /= *["']?((change|replace)[-_ ]?(me|this)|your[-_ ][a-z_ -]+|<[a-z_ -]+>|[a-z_-]{0,8}(x{3,}|\.{3})|\w+:\/\/\w+:pass(word)?@[\w.:/-]+|todo|example|secret|password)["']? *$/gim;
 /** A long word with a letter and a digit. */
 const KEY_LIKE = /(?=[\w+/=-]{0,15}\d)(?=[\w+/=-]{0,15}[a-z])[\w+/=-]{16}/i;
 const SETTING_MARKS = [':', '=', '<'];

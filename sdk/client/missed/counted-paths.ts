@@ -39,6 +39,7 @@ export function counts(location: string, origin: JobOrigin, home: string): boole
   if (scope === 'project') return false;
   if (inHome === null) return hasSystem || !isSystemPath(location) || pathBelow(surroundingsOf(root), location) !== null;
   // Software has modules such as token.py, so there only `SecretFiles` decides.
-  if (isHomeCache(inHome) || (isHidden && !INSTALLED.test(inHome) && isSecretPath(`${inHome}/`) && !isEmpty(location))) return false;
+  if (isHomeCache(inHome) || (inHome.startsWith('.') && !INSTALLED.test(inHome) && isSecretPath(`${inHome}/`) && !isEmpty(location)))
+    return false;
   return !isHidden || (declares === undefined && process.platform === 'linux');
 }
