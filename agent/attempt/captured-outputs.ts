@@ -1,5 +1,6 @@
 import type { LeftFiles } from '#agent/drivers/driver.ts';
 import { below, splitCaptured } from '#agent/drivers/process/captured-layers.ts';
+import { isPythonLayer } from '#agent/drivers/process/outer-inputs.ts';
 import { type Capture, OUTER_OUTPUTS } from '#contract/environments/capture.ts';
 
 import type { Search } from './find-outputs.ts';
@@ -28,7 +29,7 @@ export function capturedSearches(
     ...search,
     layers: inWork,
     patterns: search.patterns?.filter((pattern) => !outer.includes(pattern)),
-    captured: { hidden: [...standIns, ...layers], ends },
+    captured: { hidden: [...standIns, ...layers, ...work.filter(isPythonLayer)], ends },
   };
   if (outside === undefined || outer.length === 0) return [{ search: inner, prefix: '' }];
   const patterns = outer.map((pattern) => pattern.slice(prefix.length));

@@ -16,7 +16,7 @@ export type EnvironmentLayout = z.infer<typeof EnvironmentLayout>;
 export const ENVIRONMENT_PATH = '/corpgrid/env';
 /** Where a `root` with a network sees the machine's /etc/ssl/certs. */
 export const AUTHORITIES_PATH = '/corpgrid/authorities';
-/** The folder of the working directory that has the metadata and the commands of a job's own Python projects. */
+/** The folder of the working directory that has the metadata and the commands of a job's own Python projects. A sandbox may move it. */
 export const PROJECT_FOLDER = '.corpgrid-python';
 
 /** As the program of a `run` list, this stands for the entrypoint of the job's image. Without arguments, the image's command follows. */

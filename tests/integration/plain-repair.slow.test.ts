@@ -102,8 +102,10 @@ it.for([
 it('--apply keeps the former files of a job that was not watched, and no later job has them', async () => {
   const { shell } = await home({ 'project/a.txt': 'precious' });
   await shell('corpgrid run --watch off --apply -- gzip a.txt < /dev/null');
-  const run = await shell('cat .corpgrid-replaced-by-apply/*/a.txt; corpgrid run -- find . -type f');
-  expect(run, run.stderr).toMatchObject({ code: 0, stdout: 'precious./a.txt.gz\n' });
+  const run = await shell(
+    'cat .corpgrid-replaced-by-apply/*/a.txt; corpgrid run -- find . -type f; corpgrid run --capture -- find . -type f',
+  );
+  expect(run, run.stderr).toMatchObject({ code: 0, stdout: 'precious./a.txt.gz\n./a.txt.gz\n' });
 });
 
 it('--apply says that it has not moved a file outside the project', async () => {

@@ -16,6 +16,7 @@ import { MIB } from '#contract/primitives.ts';
 import { pathProblem } from '#runtime/files/relative-path.ts';
 
 import type { Layer, PreparedProcess } from '../driver.ts';
+import { isPythonLayer } from './outer-inputs.ts';
 import { planLayers, type WorkPlan } from './working-directory.ts';
 
 const MAX_INDEX_BYTES = 32 * MIB;
@@ -147,7 +148,12 @@ export function splitCaptured(layers: readonly Layer[], view: Capture, isWatched
   const given = layers.findLast(({ entries }) => isCapturedRoot(entries)) ?? NO_BUNDLE;
   const work = layers.filter((layer) => layer !== given);
   const planned = isWatched ? PLANNED.watched : PLANNED.unwatched;
-  const key = [given.timeOf, view.workdir, hasRoot(view), ...work.flatMap(({ isOwn, folder }) => (isOwn ? [] : folder))];
+  const key = [
+    given.timeOf,
+    view.workdir,
+    hasRoot(view),
+    ...work.flatMap((layer) => (layer.isOwn || isPythonLayer(layer) ? [] : layer.folder)),
+  ];
   let cached = planned.get(given.entries);
   if (cached?.key.length !== key.length || cached.key.some((each, n) => each !== key[n])) {
     const root = planRoot(given, work, view, isWatched);

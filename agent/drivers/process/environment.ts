@@ -1,12 +1,13 @@
 import nodePath from 'node:path';
 
 import { GPU_LIBRARY_PATH, GPU_PROGRAM_PATH, type GpuAccess, HOME_PATH, type ProcessTree } from '#agent/sandbox/process-tree.ts';
-import { ENVIRONMENT_PATH } from '#contract/environments/built-environment.ts';
+import { ENVIRONMENT_PATH, PROJECT_FOLDER } from '#contract/environments/built-environment.ts';
 import { type Capture, CAPTURE_VARIABLE, localViewIn, namesOuterPath, WORK_PATH } from '#contract/environments/capture.ts';
 import { isSystemPath } from '#contract/environments/machine-paths.ts';
 
 import type { Environment, PreparedAttempt, PreparedProcess } from '../driver.ts';
 import { zoneAndLocaleFor } from './machine-differences.ts';
+import { PYTHON_PATH, pythonLayersOf } from './outer-inputs.ts';
 import { runtimeSettings, withSettings } from './runtime-settings.ts';
 
 /** Docker's default. */
@@ -115,6 +116,12 @@ export function environmentOf(
   });
   let own = process?.environment === undefined ? withDriverLibraries(user, gpus) : variablesOf(process.environment, start, gpus);
   let { [CAPTURE_VARIABLE]: _view, ...given } = process?.env ?? {};
+  if (pythonLayersOf(process, hasMounts(tree)).length > 0) {
+    const moved = Object.entries(given).map(
+      ([name, value]) => [name, value.replaceAll(`${WORK_PATH}/${PROJECT_FOLDER}`, PYTHON_PATH)] as const,
+    );
+    given = { ...Object.fromEntries(moved), GRID_PROJECT: tree.environment['PWD'] ?? WORK_PATH };
+  }
   if (view !== undefined && view.scope === undefined) {
     // The user's ld.so.cache names a libcuda that was not sent, and Triton would look for the driver only there.
     const driver = gpus?.libraries?.some((file) => nodePath.basename(file).startsWith('libcuda.so')) && {

@@ -1,5 +1,7 @@
-import type { OuterTree } from '#agent/sandbox/process-tree.ts';
+import type { Bind, OuterTree } from '#agent/sandbox/process-tree.ts';
 import { outerInputsIn } from '#contract/data/outer-inputs.ts';
+import { PROJECT_FOLDER } from '#contract/environments/built-environment.ts';
+import { localViewIn } from '#contract/environments/capture.ts';
 
 import type { Layer, PreparedProcess } from '../driver.ts';
 import { planLayers } from './working-directory.ts';
@@ -20,5 +22,33 @@ export function outerTreesOf({ env, layers }: PreparedProcess): (OuterTree & { r
     if ((planned.get(place)?.kind ?? 'link') === 'link') return [];
     const entries = [...planned.values()].filter(({ path }) => `${path}/`.startsWith(`${place}/`));
     return { layer, place, relative, entries };
+  });
+}
+
+/** Where a sandbox with mounts has `PROJECT_FOLDER` for a shard that starts like its user's command, whose project must not gain it. */
+export const PYTHON_PATH = '/corpgrid/python';
+
+export function isPythonLayer({ entries }: Layer): boolean {
+  return [entries[0], entries.at(-1)].every((entry) => entry?.path.startsWith(`${PROJECT_FOLDER}/`));
+}
+
+/** The layers that such a sandbox puts at `PYTHON_PATH`. A session saves its working directory as it was submitted. */
+export function pythonLayersOf(command: PreparedProcess | undefined, hasMounts: boolean): Layer[] {
+  const isMoved = hasMounts && process.platform === 'linux' && localViewIn(command?.env)?.scope === 'user' && !command?.session;
+  return isMoved ? (command?.layers.filter(isPythonLayer) ?? []) : [];
+}
+
+/** The mounts that merge these layers. A folder that several have gets one for each entry. */
+export function pythonBinds(layers: readonly Layer[], folder = PROJECT_FOLDER): Bind[] {
+  const owners = new Map<string, Set<Layer>>();
+  for (const layer of layers)
+    // A mount would follow a link.
+    for (const { path } of layer.entries.filter((entry) => entry.type === 'file' && entry.path.startsWith(`${folder}/`))) {
+      const name = path.slice(0, `${path}/`.indexOf('/', folder.length + 1));
+      owners.set(name, (owners.get(name) ?? new Set<Layer>()).add(layer));
+    }
+  return [...owners].flatMap(([name, own]) => {
+    const below = own.size > 1 ? pythonBinds([...own], name) : [];
+    return below.length > 0 ? below : { source: `${[...own].at(-1)?.folder}/${name}`, target: name.replace(PROJECT_FOLDER, PYTHON_PATH) };
   });
 }

@@ -19,7 +19,7 @@ import { fitLinkedInputs, type LinkedInputs, plansOfLinkedInputs } from './linke
 import { settingsBind } from './machine-differences.ts';
 import { followOomKills, type OomKills } from './oom-kills.ts';
 import type { ProgramLimits } from './program-limits.ts';
-import { outerTreesOf } from './outer-inputs.ts';
+import { outerTreesOf, pythonBinds, pythonLayersOf } from './outer-inputs.ts';
 import { prepareOverlay } from './overlay-layers.ts';
 import { canAdd, planLayers, prefersCopies, type WorkPlan } from './working-directory.ts';
 import { CopyRoom } from './copy-room.ts';
@@ -121,12 +121,15 @@ function createOpener(
     if (sandbox.overlays !== undefined) for (const { layer } of outer ?? []) await prepareOverlay([layer], sandbox.overlays.owner);
     const bind = request.process && settingsBind(request.process);
     if (bind !== undefined) await prepareOverlay([bind.layer], undefined);
+    const python = pythonLayersOf(request.process, sandbox.bindsInPlace !== true);
+    await prepareOverlay(python, sandbox.overlays?.owner);
     const tree = await sandbox.openTree({
       scheduler,
       parentFolder: trialFolder,
       ...boundsOf(request, limits),
       ...optionsOf(request),
       ...(bind && (sandbox.bindsInPlace === true ? { reads: [bind.source] } : { binds: [bind] })),
+      ...(python.length > 0 && { binds: pythonBinds(python).concat(bind ?? []) }),
       ...(seesMachine && { software: await listSoftware?.(), settings: await settings?.current() }),
       entries,
       overlay,
@@ -269,7 +272,9 @@ export function createSandboxPool(context: DriverContext): SandboxPool {
       const canCheck = process.platform === 'linux' && sandbox.cannotWatch !== true && session === undefined;
       const isWatched = record !== undefined && canCheck;
       const showsNames = view.hasOuterNames && isWatched && sandbox.layouts?.includes('root');
-      const captured = splitCaptured(layers, showsNames ? { ...view, hasOuterFiles: true } : view, isWatched);
+      const python = pythonLayersOf(given.request.process, sandbox.bindsInPlace !== true);
+      const inPlace = layers.filter((layer) => !python.includes(layer));
+      const captured = splitCaptured(inPlace, showsNames ? { ...view, hasOuterFiles: true } : view, isWatched);
       const needs = { ...given, isChecked: captured.known !== undefined };
       const borrowed = (await lendLinked(needs, captured, mayBeWarm)) ?? (await lendWithView(needs, captured, mayBeWarm));
       return { ...borrowed, captured };

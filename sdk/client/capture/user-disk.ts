@@ -2,7 +2,7 @@ import { type Dirent, readdirSync, realpathSync, type Stats } from 'node:fs';
 import path from 'node:path';
 
 import { belongsToMachine, pathIn } from '#contract/environments/machine-paths.ts';
-import { isClientRecord } from '#contract/jobs/results-layout.ts';
+import { isClientRecord, REPLACED_FOLDER } from '#contract/jobs/results-layout.ts';
 import { ifPossible } from '#runtime/errors.ts';
 import { type Mounts, mountsOfSystem } from '#runtime/os/mounts.ts';
 import { clientCache } from '#runtime/programs/locations.js';
@@ -40,7 +40,7 @@ export class UserDisk extends LocalDisk {
       workdir,
       new Map(Array.from(mounts, ([point, isLocal]) => [point, isLocal || own.some((each) => pathBelow(point, each) !== null)])),
     );
-    this.#written = new Set([...written.filter((location) => pathBelow(workdir, location)), SCANS]);
+    this.#written = new Set([...written.filter((location) => pathBelow(workdir, location)), path.join(workdir, REPLACED_FOLDER), SCANS]);
     this.excluded = new ExcludedPaths(workdir, exclude);
   }
 

@@ -116,10 +116,11 @@ async function describe(
 function siteCustomization(importRoots: readonly string[]): string {
   return `import os, site, sys, sysconfig
 here = os.path.dirname(__file__)
+project = os.environ.get("GRID_PROJECT", os.path.dirname(here))
 packages = os.path.join(here, "packages")
 built = sysconfig.get_path("purelib")
 at = sys.path.index(built) if built in sys.path else len(sys.path)
-sys.path[at:at] = [packages] + [os.path.normpath(os.path.join(here, "..", root)) for root in ${JSON.stringify(importRoots)}]
+sys.path[at:at] = [packages] + [os.path.normpath(os.path.join(project, root)) for root in ${JSON.stringify(importRoots)}]
 site.addsitedir(packages)
 os.environ.setdefault("JUPYTER_PATH", os.path.join(here, "share", "jupyter"))
 `;

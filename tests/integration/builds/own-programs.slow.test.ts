@@ -94,6 +94,17 @@ describe('an active environment', () => {
       expect(stderr).not.toContain('warning:');
     });
 
+    it('adds nothing to the project, also after a repair', async () => {
+      const files = {
+        n: '7',
+        'project/list.py': 'import os, rates, sys\nprint(rates.RATE, os.listdir(), *[open(n).read() for n in sys.argv[1:]])',
+      };
+      const runs = ['python list.py', 'python list.py ../n'].map((command) => `corpgrid run --apply -- ${command}`);
+      const { stdout, stderr } = await inHome(files, ['umask 077', ACTIVATE, ...runs].join('; '));
+      expect(stdout).toBe("19 ['list.py']\n19 ['list.py'] 7\n");
+      expect(stderr).not.toMatch(/warning:|deleted/);
+    });
+
     it('builds a conda environment without Python, and fails if the build does', async () => {
       const script = `micromamba create -qy -p ~/tools -c conda-forge sed >&2; export CONDA_PREFIX=~/tools PATH=~/tools/bin:$PATH
         corpgrid run -- sed -n 's,.* /corpgrid/env/bin/sed$,built,p;T;q' /proc/self/maps
