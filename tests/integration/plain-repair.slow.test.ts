@@ -173,6 +173,17 @@ it.for(['cat ../conf/a.env', 'cat conf/*', 'cat chain.env'])(
   },
 );
 
+it.for([
+  ['--input ../data/a.csv', 'cat ../data/*.csv', '12', 2],
+  ['--input ../data', 'cat ../data/*.csv ../data/sub/*', '123', 1],
+  ['--input ../data/sub', 'ls ../data', 'a.csv\nb.csv\nsub\n', 2],
+  ["--each '../data/a*.csv' --input ../data", 'cat {file} {dir}/*.csv', '112', 1],
+] as const)('`%s` gives `%s` the local listing', async ([flags, script, stdout, jobs]) => {
+  const { shell } = await home({ 'data/a.csv': '1', 'data/b.csv': '2', 'data/sub/c': '3' });
+  const run = await shell(`corpgrid run ${flags} -- sh -c '${script}'`);
+  expect([run.code, run.stdout, run.jobs.length], run.stderr).toEqual([0, stdout, jobs]);
+});
+
 it('an input may be a file that an earlier repair has sent', async () => {
   const { shell } = await home({ 'data/a': '1', 'project/s.sh': 'cat ../data/a' });
   const run = await shell('corpgrid run -- sh s.sh; corpgrid run --input ../data/a -- sh s.sh');

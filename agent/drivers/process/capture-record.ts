@@ -15,9 +15,10 @@ import { DEFAULT_OUT } from '#contract/jobs/results-layout.ts';
 import { sha256Of } from '#runtime/files/file-platform.ts';
 import { parentsOf } from '#runtime/files/relative-path.ts';
 
-import type { Layer, PreparedAttempt } from '../driver.ts';
+import type { Layer, PreparedAttempt, PreparedProcess } from '../driver.ts';
 import type { CapturedRoot } from './captured-layers.ts';
 import { maskText } from './mask-secrets.ts';
+import { outerTreesOf } from './outer-inputs.ts';
 import type { BorrowedSandbox } from './sandbox-pool.ts';
 import type { WorkPlan } from './working-directory.ts';
 
@@ -113,10 +114,13 @@ class GivenFiles {
   readonly #workdir: string;
   /** The folders that the sandbox creates. */
   readonly #own: readonly string[];
+  readonly #command: PreparedProcess | undefined;
   #standIns: ReadonlySet<string> | undefined;
+  #outerFolders: ReadonlyMap<string, readonly string[]> | undefined;
 
-  constructor(borrowed: BorrowedSandbox, { work, home }: Places) {
+  constructor(borrowed: BorrowedSandbox, { work, home }: Places, command: PreparedProcess | undefined) {
     this.#borrowed = borrowed;
+    this.#command = command;
     this.#workdir = work;
     const links = borrowed.tree.files().seenAs?.filter((each) => each === borrowed.captured?.view.enteredPath) ?? [];
     this.#own = ['/tmp', '/etc', ...[work, ...links, ...(borrowed.captured?.view.scope === undefined ? [] : [home])].flatMap(stepsOf)];
@@ -148,14 +152,30 @@ class GivenFiles {
     return name === undefined || this.#standIns.has(name);
   }
 
-  listingOf(folder: string): Observation {
+  /** The paths that the outer inputs put in each folder in or above them. */
+  #foldersOfOuterInputs(): Map<string, string[]> {
+    const { unplaced = [] } = this.#borrowed.tree;
+    const trees = this.#command === undefined ? [] : outerTreesOf(this.#command);
+    const locations = trees.flatMap(({ place, relative, entries }) => {
+      const target = path.resolve(this.#workdir, relative);
+      const isPlaced = !unplaced.some((tree) => tree.relative === relative);
+      return isPlaced ? [...stepsOf(target), ...entries.map((entry) => target + entry.path.slice(place.length))] : [];
+    });
+    return Map.groupBy(locations, (location) => path.dirname(location));
+  }
+
+  /** None for a folder that the command has made. */
+  listingOf(folder: string): Observation[] {
     const { shared, own, captured } = this.#borrowed;
     const inWork = restIn(this.#workdir, folder);
+    const outer = inWork === undefined ? (this.#outerFolders ??= this.#foldersOfOuterInputs()).get(folder) : undefined;
+    if (outer === undefined && !this.has(folder)) return [];
     const made = this.#own.flatMap((location) => (path.dirname(location) === folder ? path.basename(location) : []));
     const ofShard = namesIn(own, `/${path.relative(this.#workdir, folder)}`);
     const all = new Set([...made, ...namesIn(shared, inWork), ...ofShard, ...namesIn(captured?.plan, folder)]);
     const names = [...all].filter((name) => this.has(pathIn(folder, name)));
-    return ['listing', folder, sha256Of(comparedListing(folder, names))];
+    const ofInputs = outer?.map((location) => path.basename(location)) ?? [];
+    return [['listing', folder, sha256Of(comparedListing(folder, new Set([...names, ...ofInputs])))]];
   }
 }
 
@@ -191,7 +211,7 @@ export function checkedObservations(
   { process, checkpoints }: PreparedAttempt,
 ): Observation[] {
   const places = placesOf(borrowed);
-  const given = new GivenFiles(borrowed, places);
+  const given = new GivenFiles(borrowed, places, process);
   const ofUser = (location: string): string =>
     restIn(places.work, location) === undefined ? location : view.workdir + location.slice(places.work.length);
   const image = process?.environment?.layout === 'root' ? process.environment.folder : undefined;
@@ -217,7 +237,7 @@ export function checkedObservations(
     ...new Set(observed.flatMap(({ kind, subject }) => (kinds.includes(kind) ? subject : []))),
   ];
   const listingsOf = (folders: readonly string[]): Observation[] =>
-    folders.flatMap((folder) => (complete.has(ofUser(folder)) || !given.has(folder) ? [] : [given.listingOf(folder)]));
+    folders.flatMap((folder) => (complete.has(ofUser(folder)) ? [] : given.listingOf(folder)));
   const standIns = ['unsent', 'deleted', 'overwritten'].flatMap((kind) =>
     subjectsOf(kind)
       .filter((subject) => kind !== 'deleted' || given.isUnsent(subject))

@@ -146,6 +146,11 @@ export class ShardChecker {
         const named = this.#locate(subject);
         const location = moved && named && this.disk.find(named) === undefined ? besideOriginal(moved, named) : undefined;
         if (named === undefined || location === undefined || location === moved?.real) return [];
+        const isSupplied = (input: string): boolean => {
+          const rest = pathBelow(path.join(root, input), named);
+          return rest !== null && this.disk.find(path.join(this.#originals.get(input) ?? root, rest))?.real === location;
+        };
+        if (kind === 'listing' && inputs.some(isSupplied)) return [];
         // Of a shared input, only an index or the like counts, because its folder may be any.
         if (name !== own && !named.startsWith(path.join(path.dirname(placed), `${path.parse(placed).name}.`))) return [];
         const isMissed = kind === 'listing' ? this.disk.namesIn(location).length > 1 : this.disk.find(location) !== undefined;
