@@ -139,6 +139,12 @@ sub open_captured {
   return use_once($pid, $path, $use, 0 + !($flags & $O_NOFOLLOW || $is_new), $flags & $O_PATH ? 0 : $OPENS);
 }
 
+# The project is a file system of its own. Other programs than these then copy the file, or end with the error.
+sub crosses_project {
+  my ($pid, @paths) = @_;
+  return contents("/proc/$pid/comm") =~ /^(?:ln|cp)$/ && 1 == grep { in_work((resolve($pid, $_, 0))[1]) } @paths;
+}
+
 sub move_captured {
   my ($pid, $has_folder) = @_;
   my ($from, @rest) = take_path(@_) or return;
@@ -148,6 +154,7 @@ sub move_captured {
   my ($may, $type) = use_moved($pid, $from);
   my $replaces = $name =~ /^rename/ && !$flags && $type eq 'file';
   my ($may_too, $type_there) = $flags & $EXCHANGES ? use_moved($pid, $to) : use_path($pid, $to, $replaces ? 'replaced' : 'created', 0);
+  tell_use('incomplete', 'device') if $is_checked && $name =~ /^link/ && crosses_project($pid, $from, $to);
   forget_paths() if grep { $_ eq 'folder' || $_ eq 'link' } $type, $type_there;
   return $may && $may_too ? () : -$ENOENT;
 }

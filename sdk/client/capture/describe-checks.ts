@@ -15,6 +15,7 @@ import type { UserDisk } from './user-disk.ts';
 
 const GAPS: Readonly<Record<string, string>> = {
   bound: 'used too many paths',
+  device: 'could not make a hard link into or out of the project; use ln -s or cp',
   hidden: 'had a process that could not be watched',
   link: 'had a copy of its input in place of a link',
   name: 'used a path that cannot be reported',
