@@ -219,6 +219,7 @@ it.for([
   ['echo 1 > patients.db', '--exclude patients.db', 'patients.db'],
   [`echo ${TOKEN.trim()} > settings.py`, '', 'settings.py'],
   [`echo ${TOKEN.trim()} > .env; git add .; git commit -qm key; git rm -q .env`, '', '.env'],
+  [`echo ${TOKEN.trim()} > key; git add key; git rm -qf key`, '', 'object'],
   [`mkdir .deploy; echo ${TOKEN.trim()} > .deploy/vars.sh`, '', '.deploy/vars.sh'],
   [
     `git add .; git commit -qm a; echo ${TOKEN.trim()} > .env.local; git add .; git commit -qm b; git reset -q --hard HEAD~; : > b`,
@@ -228,9 +229,12 @@ it.for([
 ])('a repair does not send git’s history unasked after `%s`', async ([change, flags, name]) => {
   const { shell } = await home({ 'project/a.txt': '' });
   const author = 'export GIT_{AUTHOR,COMMITTER}_NAME=A GIT_{AUTHOR,COMMITTER}_EMAIL=a@example.com';
-  await shell(`bash -c '${author}; git init -q; ${change}; git add .; git commit -qm last; git gc -q'`);
+  await shell(`bash -c '${author}; git init -q; ${change}; git add .; git commit -qm last; git repack -qadk'`);
   const run = (more: string) => shell(`corpgrid run ${flags} ${more} -- git log -1 --format=%s`);
-  expect(await run('')).toMatchObject({ code: 1, stderr: expect.stringContaining(`history, which has ${name}; add --input .git, or`) });
+  expect(await run('')).toMatchObject({
+    code: 1,
+    stderr: expect.stringMatching(`history, which has ${name}[ 0-9a-f]*; add --input .git, or`),
+  });
   expect(await run('--input .git')).toMatchObject({ code: 0, stdout: 'last\n' });
 });
 
@@ -255,13 +259,13 @@ it.for([
   expect(run, run.stderr).toMatchObject({ code: 0, stdout: 'eo', warnings: [] });
 });
 
-it('loses no output below a link of the project in a repair', async () => {
+it.for(['in/*.out', '**/*.out'])('loses no output of %s below a link of the project in a repair', async (pattern) => {
   const { shell } = await home({ 'ext/e.txt': 'e', other: 'o' });
   const run = (flags: string) =>
     shell(
-      `ln -sfn ../ext in; corpgrid run ${flags} --output 'in/*.out' --output r.out -- sh -c 'cat in/e.txt ../other | tee in/a.out > r.out'`,
+      `ln -sfn ../ext in; corpgrid run ${flags} --output '${pattern}' --output r.out -- sh -c 'cat in/e.txt ../other | tee in/a.out > r.out'`,
     );
-  expect(await run('')).toMatchObject({ code: 1, stderr: expect.stringContaining('name it with --input') });
+  expect(await run('')).toMatchObject({ code: 1, stderr: expect.stringContaining('add --input in to get') });
   const repaired = await run('--input in');
   expect([repaired.code, (await shell('cat results/in/a.out')).stdout], repaired.stderr).toEqual([0, 'eo']);
 });

@@ -120,7 +120,7 @@ export function environmentOf(
     const moved = Object.entries(given).map(
       ([name, value]) => [name, value.replaceAll(`${WORK_PATH}/${PROJECT_FOLDER}`, PYTHON_PATH)] as const,
     );
-    given = { ...Object.fromEntries(moved), GRID_PROJECT: tree.environment['PWD'] ?? WORK_PATH };
+    given = { ...Object.fromEntries(moved), CORPGRID_PYTHON_PROJECT: tree.environment['PWD'] ?? WORK_PATH };
   }
   if (view !== undefined && view.scope === undefined) {
     // The user's ld.so.cache names a libcuda that was not sent, and Triton would look for the driver only there.

@@ -27,6 +27,8 @@ export function outerTreesOf({ env, layers }: PreparedProcess): (OuterTree & { r
 
 /** Where a sandbox with mounts has `PROJECT_FOLDER` for a shard that starts like its user's command, whose project must not gain it. */
 export const PYTHON_PATH = '/corpgrid/python';
+/** No environment has this many commands. */
+const MAX_PYTHON_MOUNTS = 2000;
 
 export function isPythonLayer({ entries }: Layer): boolean {
   return [entries[0], entries.at(-1)].every((entry) => entry?.path.startsWith(`${PROJECT_FOLDER}/`));
@@ -38,17 +40,13 @@ export function pythonLayersOf(command: PreparedProcess | undefined, hasMounts: 
   return isMoved ? (command?.layers.filter(isPythonLayer) ?? []) : [];
 }
 
-/** The mounts that merge these layers. A folder that several have gets one for each entry. */
-export function pythonBinds(layers: readonly Layer[], folder = PROJECT_FOLDER): Bind[] {
-  const owners = new Map<string, Set<Layer>>();
-  for (const layer of layers)
-    // A mount would follow a link.
-    for (const { path } of layer.entries.filter((entry) => entry.type === 'file' && entry.path.startsWith(`${folder}/`))) {
-      const name = path.slice(0, `${path}/`.indexOf('/', folder.length + 1));
-      owners.set(name, (owners.get(name) ?? new Set<Layer>()).add(layer));
+/** The mounts that merge these layers, which share no entry but the folder of their commands. A mount would follow a link. */
+export function pythonBinds(layers: readonly Layer[]): Bind[] {
+  const sources = new Map<string, string>();
+  for (const { folder, entries } of layers)
+    for (const { path } of entries.filter(({ type }) => type === 'file')) {
+      const [name = path] = /^[^/]+\/(bin\/)?[^/]+/.exec(path) ?? [];
+      sources.set(name.replace(PROJECT_FOLDER, PYTHON_PATH), `${folder}/${name}`);
     }
-  return [...owners].flatMap(([name, own]) => {
-    const below = own.size > 1 ? pythonBinds([...own], name) : [];
-    return below.length > 0 ? below : { source: `${[...own].at(-1)?.folder}/${name}`, target: name.replace(PROJECT_FOLDER, PYTHON_PATH) };
-  });
+  return Array.from(sources, ([target, source]) => ({ source, target })).slice(0, MAX_PYTHON_MOUNTS);
 }

@@ -3,6 +3,7 @@ import path from 'node:path';
 
 import { hasTime, type Observed, type WorkEntry } from '#agent/sandbox/process-tree.ts';
 import type { ShardWarning } from '#contract/agent/attempt-report.ts';
+import { followLinks } from '#contract/data/input-links.ts';
 import { OUTER_OUTPUTS } from '#contract/environments/capture.ts';
 import { shellWord } from '#contract/jobs/command-text.ts';
 import { declaredBy } from '#contract/jobs/results-layout.ts';
@@ -11,6 +12,7 @@ import { escapeGlob } from '#runtime/files/glob.ts';
 import { parentsOf } from '#runtime/files/relative-path.ts';
 
 import type { PreparedProcess } from '../driver.ts';
+import type { CapturedLayers } from './captured-layers.ts';
 import { leadsToUser, outerWrites } from './outer-writes.ts';
 import { resultsInTmp } from './results-in-tmp.ts';
 import type { BorrowedSandbox } from './sandbox-pool.ts';
@@ -52,8 +54,29 @@ function foldersOf({ tree: { environment } }: BorrowedSandbox): string[] {
   return [environment['PWD'] ?? '', environment['HOME'] ?? ''];
 }
 
-/** Says which files outside the working directory and the temporary folders would be lost, if any. */
-export async function lostResults(borrowed: BorrowedSandbox, { outputs = [] }: PreparedProcess): Promise<string | null> {
+/** The job's links that lead out of the working directory: each one's end, with its own path in the working directory. */
+function outerLinksOf({ links, plan, view }: CapturedLayers): [end: string, name: string][] {
+  const targets = new Map(
+    links.entries.flatMap((entry) => (entry.type === 'link' ? [[`${view.workdir}/${entry.path}`, entry.target]] : [])),
+  );
+  function targetOf(step: string): string | undefined {
+    const entry = plan.entries.get(step.slice(1));
+    return targets.get(step) ?? (entry?.kind === 'link' ? entry.target : undefined);
+  }
+  return [...targets.keys()].flatMap((link): [string, string][] => {
+    const end = followLinks(link, targetOf) ?? link;
+    return leadsToUser([end], view.workdir) ? [] : [[end, link.slice(view.workdir.length + 1)]];
+  });
+}
+
+/**
+ * Says which files outside the working directory and the temporary folders would be lost, if any. `isDeclared`: an output pattern matches
+ * one of them through a link.
+ */
+export async function lostResults(
+  borrowed: BorrowedSandbox,
+  { outputs = [] }: PreparedProcess,
+): Promise<{ readonly text: string; readonly isDeclared: boolean } | null> {
   const { tree, captured, shared } = borrowed;
   const { outside, seenAs = [] } = tree.files();
   if (outside === undefined || captured === undefined) return null;
@@ -76,13 +99,18 @@ export async function lostResults(borrowed: BorrowedSandbox, { outputs = [] }: P
   }
   const { scope, hasOuterOutputs } = captured.view;
   // A folder in /tmp is not temporary if the shard's own files are in it. A hidden one may have the caches of other programs.
-  const ends = [...(borrowed.linked?.outerTargets.values() ?? [])].filter((end) => !end.includes('/.'));
+  const links = outputs.length === 0 ? [] : outerLinksOf(captured);
+  const ends = [...(borrowed.linked?.outerTargets.values() ?? []), ...links.map(([end]) => end)].filter((end) => !end.includes('/.'));
   const names = await outerWrites(outside, isInput, [...foldersOf(borrowed), ...ends], hasOuterOutputs === true ? outputs : []);
   if (names.length === 0) return null;
   const patterns = new Set(names.map((name) => `${escapeGlob(path.posix.dirname(name))}/*${escapeGlob(path.posix.extname(name))}`));
   const flags = [...patterns].slice(0, MAX_NAMED_FILES).map((pattern) => `--output ${shellWord(pattern)}`);
   const fix = `write below it, or add ${scope === undefined ? '' : '--capture '}${flags.join(' ')}. To discard such files, name the others with --output, or use --output none`;
-  return `the command wrote ${listOf(names)} outside the working directory: ${fix}`;
+  const matches = declaredBy(outputs);
+  const [, link] =
+    links.find(([end, name]) => names.some((each) => leadsToUser([each], end) && matches(name + each.slice(end.length)))) ?? [];
+  const input = link === undefined || scope === undefined ? '' : `add --input ${shellWord(link)} to get them below that link, or `;
+  return { text: `the command wrote ${listOf(names)} outside the working directory: ${input}${fix}`, isDeclared: link !== undefined };
 }
 
 /** A file in /tmp may as well be temporary, so it gets only a warning. */

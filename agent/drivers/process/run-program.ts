@@ -362,11 +362,11 @@ async function collectAll(borrowed: BorrowedSandbox, request: PreparedAttempt, d
   const lost = process && (process.collect ?? process.collectChanges) ? await lostResults(borrowed, process) : null;
   if (lost === null) return collect(borrowed, request, discards);
   if (process?.session !== undefined) {
-    warn(request, { code: 'outside', text: lost });
+    warn(request, { code: 'outside', text: lost.text });
     return collect(borrowed, request, discards);
   }
-  if (process?.collect === undefined) return lost;
-  return (await collect(borrowed, request, discards)) ?? (isEmptyFileSet(lstatSync(outputPath)) ? lost : null);
+  if (process?.collect === undefined || lost.isDeclared) return lost.text;
+  return (await collect(borrowed, request, discards)) ?? (isEmptyFileSet(lstatSync(outputPath)) ? lost.text : null);
 }
 
 /** Returns why the result could not be made from the program's files, or null. */

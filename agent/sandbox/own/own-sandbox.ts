@@ -23,7 +23,7 @@ import { landlockAbi } from './landlock.ts';
 function unsupportedIn({ environment, sharedFolders = [], hasNetwork, binds }: TreeOptions): string | undefined {
   if (environment?.layout === 'root') return 'a container image';
   if (sharedFolders.length > 0) return 'a shared folder';
-  // Only builds have binds, and their tools work with a proxy on any port.
+  // Here only builds have binds, and their tools work with a proxy on any port.
   return hasNetwork === true && binds === undefined ? 'a network' : undefined;
 }
 

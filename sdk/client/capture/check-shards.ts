@@ -74,9 +74,9 @@ export class ShardChecker {
   ): Promise<CheckedShard[]> {
     const checked: CheckedShard[] = [];
     // `--apply` has checked such shards, and has then changed the disk.
-    const applied = appliedOf(job);
-    const isApplied = ({ inheritedFrom }: CheckedReport): boolean =>
-      applied !== undefined && (applied.writer === job || inheritedFrom !== undefined);
+    const sources = new Set([job, ...reports.flatMap(({ inheritedFrom }) => inheritedFrom ?? [])]);
+    const applied = new Set([...sources].filter((id) => appliedOf(id)?.writer === id));
+    const isApplied = ({ inheritedFrom = job }: CheckedReport): boolean => applied.has(job) || applied.has(inheritedFrom);
     for (let at = 0; at < reports.length; at += RECORD_PAGE_SHARDS) {
       const page = reports.slice(at, at + RECORD_PAGE_SHARDS);
       const records = await retrying(() => client.shardRecords(job, page[0]?.shard ?? 0, signal), signal);

@@ -4,7 +4,7 @@ import { GridError } from '#runtime/errors.ts';
 import { parentsOf } from '#runtime/files/relative-path.ts';
 
 import { INSTALLED } from '../missed/counted-paths.ts';
-import { counted, listed } from '../pack/amounts.ts';
+import { listed } from '../pack/amounts.ts';
 import { pathBelow } from '../pack/find-inputs.ts';
 import { repositoryOf } from '../pack/git-ignore.ts';
 import { isFolder } from '../pack/walk-files.ts';
@@ -18,12 +18,17 @@ import { byRepository, withheldIn } from './git-history.ts';
 /** Asks before a repair sends what may be private, or what only a machine has named. */
 
 /** True if the user agrees now, or has done so for any command of this project. Undefined without a terminal. */
-async function agrees({ packing, job, workdir }: CaptureBase, names: readonly string[], reason: string): Promise<boolean | undefined> {
+async function agrees(
+  { packing, job, workdir }: CaptureBase,
+  names: readonly string[],
+  reason: string,
+  label?: string,
+): Promise<boolean | undefined> {
   const name = cacheName('consent', workdir, job.constraints?.pools);
   const { shown } = readCaptureList(name) ?? EMPTY_LIST;
   const added = names.filter((each) => !shown.includes(each));
   if (added.length === 0) return true;
-  const answer = await packing.options.captureHost?.ask(`${reason}. Send ${listed(added, Infinity)}?`);
+  const answer = await packing.options.captureHost?.ask(`${reason}. Send ${label ?? listed(added, Infinity)}?`);
   if (answer === true) writeCaptureList(name, { ...EMPTY_LIST, shown: [...shown, ...added] });
   return answer;
 }
@@ -92,9 +97,8 @@ export async function confirmHistory({ base, tree }: CapturedFiles): Promise<voi
     const names = withheldIn(repository, files, base)?.map((location) => shortPath(location, base.capture)) ?? [
       'files that git cannot list',
     ];
-    // A further such file needs a new consent.
-    const consent = names.length === 0 ? [] : [`${folder} with ${counted(names.length, 'excluded or secret-looking file')}`];
-    if ((await agrees(base, consent, `Git’s history has ${listed(names)}`)) === true) continue;
+    const consent = names.map((name) => `${folder} with ${name}`);
+    if ((await agrees(base, consent, `Git’s history has ${listed(names)}`, folder)) === true) continue;
     // An input from elsewhere would arrive under another path.
     const option = pathBelow(base.workdir, repository) ? `add --input ${folder}, or ` : '';
     const fix = `${option}run the command once on a terminal to agree. --exclude ${folder} hides it`;

@@ -26,9 +26,9 @@ const SECRET_VALUES = [sharedPattern('secretValue'), sharedPattern('secretParame
 /** Each match of `ACCESS_TOKEN` or `SECRET_SETTING` has one of these. Most data files have none, which is much faster to find out. */
 const TOKEN_MARKS = ['_', 'glpat-', 'xox', 'pypi-', 'sk-', 'AKIA', 'ASIA', 'AIza', '.eyJ', '.com/'];
 /** A file such as `.env.example`, and the values in it that its user must replace. */
-const TEMPLATE = /\benv\.(example|sample|template|dist)$/i;
+const TEMPLATE = /\benv(\.\w+)?\.(example|sample|template|dist)$/i;
 const PLACEHOLDER =
-  /= *["']?((change|replace)[-_ ]?(me|this)|your[-_ ][a-z_ -]+|<[a-z_ -]+>|[a-z_-]{0,8}(x{3,}|\.{3})|\w+:\/\/\w+:pass(word)?@[\w.:/-]+|todo|example|secret|password)["']? *$/gim;
+  /= *["']?((change|replace)[-_ ]?(me|this)|your([-_ ][a-z]+\d?)+|<[a-z_ -]+>|[a-z_-]{0,8}(x{3,}|\.{3})|[\w+]+:\/\/\w+:pass(word)?@[\w.:/-]+|todo|example|secret|password)["']?(?= *$| +#)/gim;
 /** A long word with a letter and a digit. */
 const KEY_LIKE = /(?=[\w+/=-]{0,15}\d)(?=[\w+/=-]{0,15}[a-z])[\w+/=-]{16}/i;
 const SETTING_MARKS = [':', '=', '<'];
@@ -73,7 +73,7 @@ export function startOf(location: string): string {
  * it is a configuration file with a password or a secret-looking name. Certificates and public keys are not secret.
  */
 export function isSecretFile(path: string, given: string, isExecutable = false): boolean {
-  const start = TEMPLATE.test(path) && Buffer.byteLength(given) < START_BYTES ? given.replaceAll(PLACEHOLDER, '=') : given;
+  const start = TEMPLATE.test(path) && Buffer.byteLength(given) < START_BYTES ? given.replaceAll(PLACEHOLDER, '=""') : given;
   const parts = path.split('/');
   const name = parts.at(-1) ?? '';
   const has = (mark: string): boolean => start.includes(mark);

@@ -116,11 +116,17 @@ async function describe(
 function siteCustomization(importRoots: readonly string[]): string {
   return `import os, site, sys, sysconfig
 here = os.path.dirname(__file__)
-project = os.environ.get("GRID_PROJECT", os.path.dirname(here))
+project = os.environ.get("CORPGRID_PYTHON_PROJECT", os.path.dirname(here))
 packages = os.path.join(here, "packages")
 built = sysconfig.get_path("purelib")
 at = sys.path.index(built) if built in sys.path else len(sys.path)
 sys.path[at:at] = [packages] + [os.path.normpath(os.path.join(project, root)) for root in ${JSON.stringify(importRoots)}]
+if "CORPGRID_PYTHON_PROJECT" in os.environ:
+    # The packages are read-only, so each process of a shard would compile them again.
+    from importlib import _bootstrap_external as loading
+    def cache_from_source(path, *args, usual=loading.cache_from_source, **options):
+        return ("/tmp/.corpgrid-bytecode" if str(path).startswith(packages) else "") + usual(path, *args, **options)
+    loading.cache_from_source = cache_from_source
 site.addsitedir(packages)
 os.environ.setdefault("JUPYTER_PATH", os.path.join(here, "share", "jupyter"))
 `;

@@ -97,11 +97,12 @@ describe('an active environment', () => {
     it('adds nothing to the project, also after a repair', async () => {
       const files = {
         n: '7',
-        'project/list.py': 'import os, rates, sys\nprint(rates.RATE, os.listdir(), *[open(n).read() for n in sys.argv[1:]])',
+        'project/list.py':
+          'import os, rates, sys\nprint(rates.RATE, os.path.exists(rates.__spec__.cached), os.listdir(), *[open(n).read() for n in sys.argv[1:]])',
       };
       const runs = ['python list.py', 'python list.py ../n'].map((command) => `corpgrid run --apply -- ${command}`);
       const { stdout, stderr } = await inHome(files, ['umask 077', ACTIVATE, ...runs].join('; '));
-      expect(stdout).toBe("19 ['list.py']\n19 ['list.py'] 7\n");
+      expect(stdout).toBe("19 True ['list.py']\n19 True ['list.py'] 7\n");
       expect(stderr).not.toMatch(/warning:|deleted/);
     });
 

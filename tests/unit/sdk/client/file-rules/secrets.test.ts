@@ -69,3 +69,13 @@ it.each(['ghp_', 'glpat-', 'xoxb-', 'pypi-AgE', 'sk-', 'AKIA', 'ASIA', 'AIza', '
     expect(isSecretFile('a.py', start + '1'.repeat(start.endsWith('IA') ? 16 : 35))).toBe(true);
   },
 );
+
+it.each([
+  ['.env.local.example', 'API_KEY=changeme # set it\nDB_PASSWORD=<password>\nS3_KEY=your-s3-key\nOPENAI_API_KEY=sk-...\n', false],
+  ['.env.example', 'DB=postgresql+psycopg://user:password@localhost/db\n', false],
+  ['.env.example', 'DB_PASSWORD=hunter2\n', true],
+  ['.env', 'DB_PASSWORD=changeme\n', true],
+  ['repo/.git/config', '[http]\n\textraheader = AUTHORIZATION: basic eC1h\n', true],
+])('judges %s with %j', (name, text, expected) => {
+  expect(isSecretFile(name, text)).toBe(expected);
+});
