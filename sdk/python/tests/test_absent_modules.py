@@ -22,6 +22,7 @@ from corpgrid._options import Options
 from corpgrid._outcomes import Record, ending_of
 from corpgrid._worker.encode import encode
 from corpgrid._worker.messages import Outcome
+from corpgrid._worker.own_python import _python_commands
 
 pytestmark = pytest.mark.timeout(120)
 FALLBACK = "try:\n    import {}\nexcept ImportError:\n    pass"
@@ -209,3 +210,16 @@ def test_a_packages_command_with_its_own_path_has_the_sent_packages() -> None:
     with corpgrid.Executor(2, env={"PATH": f"{os.path.dirname(sys.executable)}:{os.defpath}"}, outputs=[]) as executor:
         assert b"1 passed" in executor.submit(start).result()
         assert b"1 passed" in executor.submit(start, "python").result()
+
+
+def test_a_command_of_another_python_or_with_options_is_not_redirected(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    long = "/bin/sh\n'''exec' {} \"$0\" \"$@\""
+    own = [f"{tmp_path}/python", *map(long.format, [f'"{tmp_path}/python"', """"$(dirname -- "$(realpath -- "$0")")"/'python'"""])]
+    other = [f"{tmp_path}/python -I", f"{tmp_path}/python2", *map(long.format, ["/usr/bin/python", f"{tmp_path}/python -I"])]
+    for name in ("python", "python2"):
+        (tmp_path / name).touch()
+    for number, line in enumerate(own + other):
+        (tmp_path / str(number)).write_text(f"#!{line}\n")
+        (tmp_path / str(number)).chmod(0o755)
+    monkeypatch.setenv("PATH", str(tmp_path))
+    assert sorted(each.name for each in _python_commands(tmp_path / "python")) == ["0", "1", "2"]

@@ -27,12 +27,17 @@ __import__("runpy").run_path({script!r}, run_name="__main__")
 """A shell and Python both run it."""
 
 
-def _python_commands(folder: Path) -> Iterator[Path]:
-    """Those on PATH that name the folder's Python in their first line, or in the second if pip or uv has found its path too long."""
-    start = re.compile(rb"#!(%b/|/bin/sh\n'''exec' .*/'?)python[\d.t]*[\s\"']" % re.escape(os.fsencode(folder)))
-    for file in folder.iterdir():
+def _python_commands(python: Path) -> Iterator[Path]:
+    """Those on PATH that name this Python without options: in their first line, or in the second if pip or uv has found its path too long.
+
+    The system's Python shares its folder with thousands of programs, which need none of the sent packages.
+    """
+    folder = re.escape(os.fsencode(python.parent))
+    start = re.compile(rb"""#!(?:%b|/bin/sh\n'''exec' (?:["']?%b|"\$\(dirname .*\)"))/'?([\w.]+)(?:\n|["']? "\$0")""" % (folder, folder))
+    for file in () if str(python.parent) in os.defpath.split(os.pathsep) else python.parent.iterdir():
         with contextlib.suppress(OSError), file.open("rb") as opened:
-            if start.match(opened.read(1024)) and shutil.which(file.name) == str(file):
+            match = start.match(opened.read(1024))
+            if match and python.with_name(match[1].decode()).samefile(python) and shutil.which(file.name) == str(file):
                 yield file
 
 
@@ -61,7 +66,7 @@ def use_own_python(top: str, notes: str) -> None:
         with contextlib.suppress(FileExistsError):
             link.symlink_to(target)
     sys.executable = str(folder / "bin" / python.name)
-    for script in _python_commands(python.parent) if commands else ():
+    for script in _python_commands(python) if commands else ():
         command = folder / "commands" / script.name
         command.write_text(_COMMAND.format(line=shlex.join([sys.executable, str(script)]), script=str(script)), encoding="utf-8")
         command.chmod(0o755)
