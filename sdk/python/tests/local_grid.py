@@ -58,7 +58,7 @@ class LocalGrid:
             (work / name).write_bytes(data)
         command = ["sh", "-c", 'exec "$0" -m corpgrid._worker "$@" 3<&0 4>&1 >&2', sys.executable, *spec["run"]]
         path = os.pathsep.join([str(work), str(work / ".packages"), str(Path(corpgrid.__file__).parent.parent)])
-        env = {**spec["env"], "PYTHONPATH": path, "CORPGRID_WORKER": "1"}
+        env = {"TMP": tempfile.mkdtemp(dir=self._folder.name), **spec["env"], "PYTHONPATH": path, "CORPGRID_WORKER": "1"}
         worker = subprocess.Popen(command, cwd=work, env=env, stdin=subprocess.PIPE, stdout=subprocess.PIPE)
         self._reply_of(worker)
         return worker

@@ -64,7 +64,7 @@ class Worker:
         """The result or the exception of each call."""
         if self.process is None:
             command = ["sh", "-c", 'exec "$0" -m corpgrid._worker 1048576 data 3<&0 4>&1 >&2', sys.executable]
-            env = {**os.environ, "PYTHONPATH": str(Path(corpgrid.__file__).parent.parent)}
+            env = {**os.environ, "TMPDIR": str(self.folder), "PYTHONPATH": str(Path(corpgrid.__file__).parent.parent)}
             self.process = subprocess.Popen(command, cwd=self.folder, env=env, stdin=subprocess.PIPE, stdout=subprocess.PIPE)
             self._exchange(b"")
         data, files = shard_of(list(calls))

@@ -8,6 +8,7 @@ import shutil
 import subprocess
 import sys
 import tempfile
+import threading
 from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import Any
@@ -274,3 +275,95 @@ def test_a_subprocess_that_outlasts_the_top_does_not_delete_earlier_results(tmp_
                 print(type(pool.submit(release).exception()).__name__, os.path.exists("result"))
     """
     assert run_script(tmp_path, script) == ["OutputError True"]
+
+
+@pytest.mark.parametrize("folder", ["__pycache__", ".packages", None])
+def test_a_move_to_a_folder_that_no_variable_or_scan_names_does_not_lose_the_file(folder: str | None) -> None:
+    return_file("a")
+    assert "kept would stay" in str(run(lambda: os.renames("a", f"{folder or tempfile.mkdtemp()}/kept")))
+    assert contents() == {"a": "result"}
+
+
+def test_a_move_to_a_folder_that_outlasts_the_worker_arrives(tmp_path_factory: pytest.TempPathFactory) -> None:
+    return_file("a")
+    shared = tmp_path_factory.mktemp("shared")
+    assert (run(os.rename, "a", f"{shared}/a"), contents(), os.listdir(shared)) == (None, {}, ["a"])
+
+
+def test_the_cache_of_an_import_inside_a_call_blocks_no_deletion(grid: LocalGrid, home: dict[str, str]) -> None:
+    write({"cleaner.py": "import pathlib\n(cache := pathlib.Path.home() / '.cache').mkdir()\n(cache / 'fonts').write_text('list')"})
+    return_file("a")
+    grid.own_files["cleaner.py"] = Path("cleaner.py").absolute()
+    assert (run(lambda: __import__("cleaner") and os.remove("a"), env=home), contents()) == (None, {})
+
+
+def test_a_restart_keeps_the_copies_of_calls_apart_from_the_files_of_the_top(tmp_path: Path) -> None:
+    script = """
+        import shutil, tempfile
+        pathlib.Path(tempfile.mkdtemp(), "of the top").write_text("cache")
+        STEP = 0
+        def step(function, *args):
+            return function(*args), STEP
+        if __name__ == "__main__":
+            with grid(1) as pool:
+                pool.submit(os.system, "echo 1 > a; echo 2 > b").result()
+            with grid(1, files=["a", "b"]) as pool:
+                for STEP, call in enumerate([(int,), (os.remove, "a"), (os.system, "gzip < b > $TMP/kept"), (os.remove, "b")]):
+                    print("kept would stay" in str(pool.submit(step, *call).exception()), os.path.exists("a"), os.path.exists("b"))
+    """
+    assert run_script(tmp_path, script) == ["False True True", "False False True", "False False True", "True False True"]
+
+
+@pytest.mark.parametrize(
+    ("first", "has_lost_files"),
+    [
+        (lambda: os.remove("mine"), False),
+        (lambda: bytes(2**21), False),
+        (lambda: (each for each in Path("b").write_text("copy") * "x"), False),
+        (lambda: Path("b").write_bytes(bytes(2**21)), True),
+        (lambda: Path("b.exe").write_text("copy"), True),
+    ],
+)
+def test_only_a_call_whose_written_files_were_lost_blocks_a_concurrent_deletion(
+    monkeypatch: pytest.MonkeyPatch, first: Callable[[], object], has_lost_files: bool
+) -> None:
+    return_file("a")
+    write({"mine": "text"})
+    for patch in LocalGrid(2).patches():
+        monkeypatch.setattr(*patch)
+    with corpgrid.Executor(2, files=["a", "mine"], result_limit="1M") as executor, executor._dispatcher._lock:
+        futures = [executor.submit(first), executor.submit(os.remove, "a")]
+    assert isinstance(futures[0].exception(), corpgrid.GridError)
+    assert ("have not arrived" in str(futures[1].exception()), Path("a").exists()) == (has_lost_files, has_lost_files)
+
+
+def test_allowed_background_work_blocks_no_deletion() -> None:
+    def serve() -> None:
+        threading.Thread(target=threading.Event().wait, daemon=True).start()
+
+    return_file("a")
+    assert (run(os.remove, "a", initializer=serve, background=True), contents()) == (None, {})
+
+
+def test_a_temporary_file_that_vanishes_after_the_scan_fails_no_call() -> None:
+    def delete() -> None:
+        deletions = sys.modules["corpgrid._worker.deletions"].Deletions
+        scan = deletions.scan
+        deletions.scan = lambda self: (scan(self), temporary.unlink())[0]
+        (temporary := Path(tempfile.mkdtemp(), "part")).write_text("text")
+        os.remove("a")
+
+    return_file("a")
+    assert (run(delete), contents()) == (None, {})
+
+
+def test_replacing_an_output_does_not_scan_the_home(home: dict[str, str]) -> None:
+    def update() -> None:
+        sys.modules["corpgrid._worker.deletions"].Deletions.scan = None
+        Path("a").write_text(Path("a").read_text().upper())
+
+    return_file("a")
+    with corpgrid.Executor(1, env=home) as executor:
+        executor.submit(int).result()
+        executor.submit(update).result()
+    assert contents() == {"a": "RESULT"}

@@ -13,8 +13,8 @@ from corpgrid._files.inputs import Inputs
 from corpgrid._files.outputs import Outputs
 from corpgrid._options import Options, output_patterns
 from corpgrid._worker.encode import encode
-from corpgrid._worker.files import digest_of
 from corpgrid._worker.patterns import matches
+from corpgrid._worker.scan import digest_of
 
 
 class Devices:

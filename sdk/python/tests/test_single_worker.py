@@ -497,7 +497,7 @@ def test_a_call_that_has_printed_is_repeated_without_its_text(monkeypatch: pytes
     assert "".join(capfd.readouterr()).split() == ["python", "shell", "later"]
 
 
-def test_a_folder_that_the_program_makes_anew_loses_the_files_that_have_not_arrived() -> None:
+def test_a_folder_that_the_program_recreates_loses_the_files_that_have_not_arrived() -> None:
     def step(name: str) -> list[str]:
         Path("work", name).touch()
         return sorted(os.listdir("work"))

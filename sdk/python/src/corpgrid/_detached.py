@@ -21,7 +21,7 @@ from ._files.outputs import Outputs
 from ._files.record import Origin
 from ._open_job import OpenJob
 from ._options import Options
-from ._outcomes import ONE_WORKER_FIX, ending_of, read_records, show_printed
+from ._outcomes import ONE_WORKER_FIX, Record, ending_of, read_records, show_printed
 from ._worker.messages import Outcome, Turn
 
 _MARK = "DETACHED_CALLS"
@@ -52,7 +52,8 @@ def _find(connection: Connection, name: str) -> tuple[dict[str, Any], dict[str, 
 def start(connection: Connection, spec: Mapping[str, Any], name: str, calls: list[Call], is_single: bool) -> None:
     """Does nothing if the grid has these calls under this name, so that a script can be run again to get its results."""
     size = max(1, math.ceil(len(calls) / _MAX_SHARDS))
-    shards = [shard_of(calls[at : at + size], True, Turn(at // size) if is_single else None) for at in range(0, len(calls), size)]
+    batches = [calls[at : at + size] for at in range(0, len(calls), size)]
+    shards = [shard_of(batch, is_whole=True, turn=Turn(index) if is_single else None) for index, batch in enumerate(batches)]
     # A script that is run again may write its files again, so their times do not count.
     bundles = spec["bundles"][1:] if "fileTimes" in spec else spec["bundles"]
     digest = hashlib.sha256(json.dumps([bundles, spec.get("env"), spec.get("environment")], sort_keys=True).encode())
@@ -78,6 +79,14 @@ def start(connection: Connection, spec: Mapping[str, Any], name: str, calls: lis
     except BaseException:
         job.cancel()
         raise
+
+
+def _error_of(records: list[Record], count: int) -> GridError | None:
+    """For a shard that has not run all its calls."""
+    if records[0].outcome == Outcome.REPLACED:
+        message = "The only worker of the map was lost or has ended, and a new one lacks the state of the earlier calls."
+        return NotReproducibleError("NOT_SENT", message, fix=f"Detach the calls again under another name. {ONE_WORKER_FIX}")
+    return malformed("its records do not match the calls") if len(records) < count else None
 
 
 class Collection:
@@ -123,20 +132,18 @@ class Collection:
                 continue
             try:
                 _, records = read_records(self._job.output(result), count)
-                if records[0].outcome == Outcome.REPLACED:
-                    message = "The only worker of the map was lost or has ended, and a new one lacks the state of the earlier calls."
-                    raise NotReproducibleError("NOT_SENT", message, fix=f"Detach the calls again under another name. {ONE_WORKER_FIX}")
-                if len(records) < count:
-                    raise malformed("its records do not match the calls")
-            except (ResultError, NotReproducibleError) as error:
+            except ResultError as error:
                 yield from [(None, error)] * count
+                continue
+            if unfinished := _error_of(records, count):
+                yield from [(None, unfinished)] * count
                 continue
             misses = self._missed.check(result, records, self._sent_at)
             for call, (record, miss) in enumerate(zip(records, misses, strict=True), first + 1):
                 value, raised = ending_of(record, self._options, device)
                 show_printed(record, self._console, shard)
                 self._missed.delivered(raised)
-                self._outputs.note_error(miss or raised)
+                self._outputs.note_ending(record, raised, miss)
                 if miss is not None:
                     raised = with_cause(miss, raised)
                 elif record.files:

@@ -205,10 +205,11 @@ class Session:
                 raise NotReproducibleError("NOT_SENT", message, fix=f"Keep that file below the working directory. {ONE_WORKER_FIX}")
             edited = {path for path in changed if is_same_file(path, earlier.get(path), self._versions[path])}
             self.outputs.links -= changed
-            # A folder that the program has made anew must lose the files that only the worker has.
-            anew = {path for path in changed if earlier.get(path) and path.is_dir()}
-            anew -= {each for path, version in self._versions.items() if anew and version and path not in changed for each in path.parents}
-            return upload_updates(self.connection, self.inputs, changed, edited, named, anew - {self._options.cwd})
+            # A folder that the program has recreated must lose the files that only the worker has.
+            recreated = {path for path in changed if earlier.get(path) and path.is_dir()}
+            if recreated:
+                recreated -= {each for path, version in self._versions.items() if version and path not in changed for each in path.parents}
+            return upload_updates(self.connection, self.inputs, changed, edited, named, recreated - {self._options.cwd})
 
     def _examine_files(self, files: Iterable[Path], is_idle: bool) -> bool:
         self.has_unexamined_files = False

@@ -37,7 +37,7 @@ from ._files.returned import ReturnedFiles
 from ._open_job import OpenJob
 from ._options import merged
 from ._worker.command import ARCHIVE, ORDER, OUTSIDE, PROJECT
-from ._worker.files import digest_of
+from ._worker.scan import digest_of
 
 _SHARED_BYTES = 64 * 2**20
 """Every command gets the smallest files that the folder had at the start, up to this size."""

@@ -18,10 +18,9 @@ from .._errors import RUN_MAIN_FIX, GridError, NotReproducibleError, OutputError
 from .._options import Options
 from .._outcomes import ONE_WORKER_FIX, Record, needs_same_process
 from .._pickler import source_files
-from .._worker.files import digest_of
 from .._worker.messages import Outcome, Search
 from .._worker.patterns import found_by, has_wildcard, is_cache, is_home_cache, literal_start
-from .._worker.scan import birth_time
+from .._worker.scan import birth_time, digest_of
 from .local_disk import LocalDisk
 from .record import Miss, MissFinder, Origin, named, notes_on
 

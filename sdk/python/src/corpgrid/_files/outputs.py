@@ -20,10 +20,11 @@ from .._console import notice, printable
 from .._decode import decode, malformed
 from .._errors import GridError, OutputError
 from .._options import Options
-from .._worker.files import digest_of
-from .._worker.messages import CONTINUED, DELETED
+from .._outcomes import Record
+from .._worker.messages import CONTINUED, DELETED, Outcome
 from .._worker.patterns import literal_start, matches
 from .._worker.rename import replace
+from .._worker.scan import digest_of
 from .._worker.system import descriptors_of
 from .names import StoredNames
 from .project import InodeVersion, current_version
@@ -54,14 +55,16 @@ class Outputs:
         """Of the files and folders that a single worker has delivered, until the session takes them."""
         self.links: set[Path] = set()
         """Those that a single worker keeps. Their versions are their own, and not their targets'."""
-        self._failed_at = -1.0
+        self._failed_at = 0.0
+        """When the written files of a call last failed to arrive. They may have the only copy of a file that another call deletes."""
         self._is_single = options.is_single
         self.returned = ReturnedFiles(options.cwd)
         self._stored = StoredNames().path_of
 
-    def note_error(self, error: BaseException | None) -> None:
-        """Of each call. One that the executor has refused may have had the only copy of a file that another call deletes."""
-        if isinstance(error, GridError):
+    def note_ending(self, record: Record, error: BaseException | None, miss: GridError | None) -> None:
+        """Of each call, before its files are delivered."""
+        is_dropped = (miss and record.files) or (record.outcome == Outcome.TOO_LARGE and record.payload)
+        if is_dropped or (isinstance(error, OutputError) and error.files):
             self._failed_at = time.time()
 
     def deliver(
@@ -74,7 +77,8 @@ class Outputs:
         try:
             self._receive(payload, result, since, sent)
         except Exception as error:
-            self._failed_at = time.time()
+            if not isinstance(error, OutputError) or error.files:
+                self._failed_at = time.time()
             if raised is None:
                 return error.with_traceback(None)
             notice(error.message if isinstance(error, GridError) else str(error))
@@ -190,7 +194,7 @@ class Outputs:
         present = hashlib.sha256(os.fsencode(os.readlink(path))).digest() if path in self.links or not path.is_file() else digest_of(path)
         if present != base and path in self.written and self.written[path] >= since:
             return "was deleted, but was also written by another call", "Give each call a file of its own."
-        if self._failed_at >= since:
+        if self._failed_at > since:
             return "was deleted, but the files of another call have not arrived, and may have the only copy", "Fix that call first."
         if self.returned.has(path):
             return None

@@ -7,7 +7,7 @@ import os
 from pathlib import Path
 
 from .._scan_cache import cache_file
-from .._worker.files import digest_of
+from .._worker.scan import digest_of
 
 _ENTRY_BYTES = 32
 """Half of the hash of a path, and half of that of its content. A later entry replaces an earlier one."""

@@ -44,7 +44,7 @@ def main(result_limit: str, results: str) -> None:
         if not is_finished:
             if sys.platform == "win32":
                 mark(RESTART_ITEM)
-            processes.restart(shard)
+            processes.restart((shard, folder.deletions))
         send(b'{"type":"result","traced":true}' if shard.has_printed or shard.has_report else b'{"type":"result"}', *shard.output())
 
     pickled, initializer = (Path(name).read_bytes() if Path(name).exists() else None for name in (SETUP_FILE, INITIALIZER_FILE))
@@ -58,7 +58,7 @@ def main(result_limit: str, results: str) -> None:
     absent = AbsentModules(dict(setup.absent_modules), top)
     use_own_python(top, absent.file)
     absent.install()
-    unfinished = processes.fork(output)
+    handover = processes.fork(output)
     # The sandbox recognizes the listing of an import only if this process has made the folder's finder.
     for name in (top, os.getcwd()):
         sys.path_importer_cache.pop(name, None)
@@ -67,11 +67,13 @@ def main(result_limit: str, results: str) -> None:
     max_calls = int(os.environ.get(CALLS_VARIABLE, 0))
     runner = Runner(int(result_limit), results == "pickle", folder, absent, output, setup, initializer, max_calls)
     served = 0
-    if unfinished is not None:
+    if handover is not None:
+        unfinished, deletions = handover
         served = unfinished.turn.earlier_shards + 1 if unfinished.turn else 0
+        folder.deletions.resume(deletions)
         folder.discard_writes()
         serve(unfinished)
-        del unfinished
+        del handover, unfinished, deletions
     else:
         # Here it does not count towards the time limit of a call. On Windows, a restart must not end in the same state.
         if sys.platform != "win32":

@@ -128,8 +128,9 @@ def _running() -> Iterator[str]:
         yield from (f"The process {command!r:.200}" for pid, command in left_processes().items() if pid not in helpers)
 
 
-def is_running() -> bool:
-    return any(_running())
+def is_awaited() -> bool:
+    """Whether work runs that the next call will wait for."""
+    return not _is_allowed and any(_running())
 
 
 def _runs_at_exit(handler: Any) -> bool:

@@ -114,15 +114,13 @@ class Runner:
         set_environment(self._setup.variables, settings.state)
         if self._setup.top:
             try:
-                with self._output.discarded():
+                with self._folder.running_top(), self._output.discarded():
                     os.chdir(self._setup.layout.start)
                     script.start()
                     self._raise_if_caught()
             except BaseException as error:
                 self._failed_start = Outcome.TOP_RAISED, self._describe(error)
                 return
-            finally:
-                self._folder.discard_writes()
         become_child()
         with self._folder.loading():
             self._settings.start(settings)
@@ -178,7 +176,7 @@ class Runner:
     ) -> None:
         """Records the call, and what it has left."""
         start = time.perf_counter()
-        searches = self._folder.take_searches(counts=shard.is_whole)
+        searches = self._folder.searches.take(counts=shard.is_whole)
         printed = self._output.take_held(is_thorough=scans)
         room = self._limit - (shard.last_kept_bytes if outcome == Outcome.KEPT else len(payload)) - sum(len(data) for _, data in printed)
         outputs = None
@@ -190,7 +188,7 @@ class Runner:
                 outputs = self._folder.take_outputs(max(0, room), scans, payload, shard.turn is not None, is_hurried)
                 self._scan_seconds = self._scan_seconds if is_hurried else time.perf_counter() - start
         except OversizeError:
-            outcome, payload = Outcome.TOO_LARGE, b""
+            outcome, payload = Outcome.TOO_LARGE, b"files"
         except (OSError, GridError) as error:
             outcome, payload = Outcome.RAISED, self._describe(error)
         shard.add(outcome, seconds, payload)

@@ -1,12 +1,7 @@
-"""Finds the files that calls write, and their searches for files that may find too little.
-
-The record of the sandbox lacks the patterns of searches, does not say which call of a shard made one, and exists only on Linux.
-"""
+"""Finds the files that calls write."""
 
 import contextlib
-import functools
 import gc
-import genericpath
 import glob
 import hashlib
 import io
@@ -15,20 +10,21 @@ import pathlib
 import shutil
 import stat
 import sys
-import tempfile
 import time
-import traceback
 import types
 import weakref
-from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import Any
 
 from .._errors import OutputError
-from . import background, paths, script
+from . import background, paths
+from .deletions import Deletions
 from .encode import OversizeError
 from .messages import CONTINUED, DELETED, Layout, Search, Update
-from .patterns import found_by, has_wildcard, is_cache, is_home_cache, literal_start, matches
-from .scan import FOLDER, Version, exists_unrecorded, mode_of, mount_points, scan, unrecorded
+from .patterns import literal_start, matches
+from .places import Places
+from .scan import FOLDER, Version, digest_of, exists_unrecorded, mode_of, mount_points, scan
+from .searches import STANDARD, Searches
 from .system import STAND_IN_MODE, descriptors_of, make_stand_in, remove_unless_open
 from .withheld import is_own_caller
 
@@ -38,38 +34,6 @@ _NEW_PATHS = {"os.mkdir": 0, "os.rename": 1, "os.link": 1, "os.symlink": 1}
 """Audit events, each with the place of the path that it creates among its arguments."""
 _CHANGES = ("os.remove", "os.rmdir", "os.chmod", "os.rename")
 """Those whose first argument must exist."""
-_STANDARD = ("corpgrid", *sys.stdlib_module_names - {"importlib", "tempfile", "threading", "traceback", "linecache"})
-"""The modules that use a path because their caller has named it."""
-
-
-def digest_of(path: str | pathlib.Path) -> bytes:
-    digest = hashlib.sha256()
-    with open(path, "rb") as file:
-        while block := file.read(2**20):
-            digest.update(block)
-    return digest.digest()
-
-
-def _own_home() -> str | None:
-    """The sandbox's /tmp, which is also its home. Temporary files move to a hidden folder in it, so that the others can be reported."""
-    home = os.environ.get("HOME")
-    if not home or home != os.environ.get("TMPDIR"):
-        return None
-    with contextlib.suppress(OSError):
-        os.environ["TMPDIR"] = tempfile.tempdir = paths.temporary = tempfile.mkdtemp(prefix=".", dir=home)
-        return home
-    return None
-
-
-def _except_package_searches(listdir: Callable[..., Any]) -> Callable[..., Any]:
-    """Keeps the listings of `sys.path` out of the record, which many libraries make through `importlib.metadata`."""
-
-    @functools.wraps(listdir)
-    def listing(path: Any = None) -> Any:
-        with unrecorded(path) if type(path) is str and path in sys.path else contextlib.nullcontext(path) as opened:
-            return listdir(opened)
-
-    return listing
 
 
 def _must_be_new() -> bool:
@@ -83,7 +47,10 @@ def _must_be_new() -> bool:
 
 
 def _is_importing() -> bool:
-    return any(frame.f_code.co_filename == "<frozen importlib._bootstrap>" for frame, _ in traceback.walk_stack(None))
+    frame: types.FrameType | None = sys._getframe(1)
+    while frame and frame.f_code.co_filename != "<frozen importlib._bootstrap>":
+        frame = frame.f_back
+    return frame is not None
 
 
 def _import_own_modules(modules: Sequence[str], folder: str) -> None:
@@ -103,7 +70,6 @@ class WorkFolder:
                 if exists_unrecorded(target) and exists_unrecorded(place) and os.path.samefile(place, target):
                     paths.mounts.setdefault(os.path.abspath(place), target)
         mount_points.update(paths.mounts, paths.mounts.values())
-        self._folders = (*paths.mounts.values(), self._top)
         self._cwd = os.environ["PWD"] = paths.visible(os.path.abspath(layout.cwd))
         self.script = paths.visible(os.path.abspath(layout.script))
         self.patterns = layout.outputs
@@ -125,17 +91,13 @@ class WorkFolder:
                 self._stand_ins.update(scan(path))
         paths.roots[:] = [(client, os.path.normpath(os.path.join(self._top, place))) for client, place in layout.roots]
         paths.translates = layout.translates
-        self._scratch = {os.environ[name] for name in ("HOME", "TMPDIR", "TEMP") if name in os.environ}
-        self._home = _own_home()
-        self._scratch.update(["/dev/shm"] if self._home == "/tmp" else [])
+        self._places = Places(self._top, self._cwd)
+        self.searches = Searches(self._places, self._stand_ins)
+        self.deletions = Deletions(self._places)
         self._keeps_content: dict[str, bool] = {}
         """For each path that the call has opened, whether it first did so without truncating the file."""
         self.written: set[str] = set()
         """The paths that Python code has opened for writing since the last scan."""
-        self._searches: dict[str, tuple[bool, bool] | None] = {}
-        """By pattern, with the last fields of its `Search`."""
-        self._checked: set[str] = set()
-        """The paths that the program has looked for without writing to them, and has not found."""
         self._appended: set[str] = set()
         self._exclusive: list[str] = []
         """The folders that it has made with a call that fails if they exist."""
@@ -152,24 +114,14 @@ class WorkFolder:
         """All files, from the first write or subprocess of an import until the program goes on."""
         self._known = self._scan_all()
         self.discard_writes()
-        self._own = (
-            sys.prefix,
-            os.path.join(self._top, ".packages"),
-            tempfile.gettempdir() if self._home else sys.prefix,
-            "/proc/",
-            "/dev/",
-        )
         sys.addaudithook(self._note_open)
-        self._watch_searches()
-        self._watch_checks()
-        sys.meta_path.append(types.SimpleNamespace(find_spec=self._note_import))
 
     def discard_writes(self) -> None:
         """At the start of a process, and after the top of the script: the client has its own version of what that has written."""
         os.chdir(self._cwd)
         self._flush()
-        self._start_may_delete = background.is_running()
-        """Whether a deletion may be that of the top, the initializer or an import. Each new worker would repeat it."""
+        self._end_import()
+        self.deletions.may_be_of_startup = background.is_awaited()
         before, self._known = self._known, self._scan_all()
         self._discard([path for path, version in self._known.items() if before.get(path) != version])
         self._continued = {path: self._known[path][1] for path in descriptors_of(self.written & self._known.keys(), only_writing=True)}
@@ -177,11 +129,8 @@ class WorkFolder:
         self._exclusive.clear()
         self._private.clear()
         self._sent = set(self._known)
-        self._before_import = None
-        self._shared = self._scan_with_scratch()
-        """The files that the client has sent or received, or has made with its own run of the top and of imports."""
-        self._ctimes: dict[str, int] = {}
-        """Of the outputs that count as sent. No older file can be a copy of one."""
+        if not self.deletions.is_resumed:
+            self.deletions.expendable = self.deletions.scan()
         self._modes = {folder: mode_of(folder) for folder in self._folders_of(self._sent)}
         """Of the sent folders, and zero for one whose mode the call has set."""
         self._digests: dict[str, bytes] = {}
@@ -201,38 +150,49 @@ class WorkFolder:
         return folders
 
     @contextlib.contextmanager
-    def loading(self) -> Iterator[None]:
-        """Discards the changes of imports, which the client has run too. Those of the initializer and of earlier calls stay outputs."""
-        modules, exclusive, self._is_loading = len(sys.modules), len(self._exclusive), True
+    def running_top(self) -> Iterator[None]:
+        self._is_loading = True
         try:
             yield
         finally:
-            before, self._before_import, self._is_loading = self._before_import, None, False
+            self.discard_writes()
+            self._is_loading = False
+
+    @contextlib.contextmanager
+    def loading(self) -> Iterator[None]:
+        """Discards the changes of imports, which the client has run too. Those of the initializer and of earlier calls stay outputs."""
+        modules = len(sys.modules)
+        exclusive = len(self._exclusive)
+        self._is_loading = True
+        try:
+            yield
+        finally:
+            before = self._before_import
+            self._before_import = None
+            self._is_loading = False
             if modules != len(sys.modules):
                 del self._exclusive[exclusive:]
                 self._discard_since(before)
 
     def _discard_since(self, before: dict[str, Version] | None) -> None:
         """Without `before`, only compiled code can have made a change."""
-        is_running = before is not None and background.is_running()
+        is_running = before is not None and background.is_awaited()
         if before is not None:
-            changed = {path: version for path, version in self._scan_with_scratch().items() if version != before.get(path)}
-            own = {path: version for path, version in changed.items() if before.get(path) in (None, self._shared.get(path))}
-            for known in (self._shared, self._known):
-                known.update(own)
+            self._known.update(own := self.deletions.note_import(before))
             self._discard([*own])
             self._private -= own.keys()
-        for path in () if self._start_may_delete else self._gone():
-            self._forget(path.removesuffix(os.sep), self._name_of(path))
-        self._start_may_delete |= is_running
+        for path in () if self.deletions.may_be_of_startup else self._gone():
+            self._forget(path.removesuffix(os.sep), self._places.name_of(path))
+        self.deletions.may_be_of_startup |= is_running
 
     def _discard(self, files: list[str]) -> None:
         """A file that was used before it was written stands for the client's only if that has the same content. A log is not compared."""
         for path in files:
-            is_used = path in self._checked or (self._keeps_content.get(path, True) and path not in self._appended)
-            is_compared = is_used and path.startswith(self._cwd) and os.path.isfile(path) and not self._is_cache(path)
+            is_used = path in self.searches.checked or (self._keeps_content.get(path, True) and path not in self._appended)
+            is_compared = is_used and path.startswith(self._cwd) and os.path.isfile(path) and not self._places.is_cache(path)
             self._discarded[path] = digest_of(path) if is_compared else b""
-            self._searches.update({glob.escape(self._name_of(path)): None} if is_compared else {})
+            if is_compared:
+                self.searches.note_path(path)
 
     def _flush(self) -> None:
         """No result could carry what a worker writes at its end."""
@@ -247,8 +207,8 @@ class WorkFolder:
     def keep_files(self) -> None:
         """After the initializer, whose files all calls need. Those outside the working directory are downloads, and no results."""
         self._private.clear()
-        self._start_may_delete |= background.is_running() or bool(self._gone())
-        self._before_import = None
+        self._end_import()
+        self.deletions.may_be_of_startup |= background.is_awaited() or bool(self._gone())
         self._sent.update(now := self._scan_all())
         self._known.update({path: version for path, version in now.items() if not path.startswith(os.path.join(self._cwd, ""))})
 
@@ -259,7 +219,7 @@ class WorkFolder:
             if (path := os.path.normpath(os.path.join(self._cwd, name))) in self._continued and content is None:
                 continue
             if is_in_place and content is None and descriptors_of([path]):  # Calls would go on with the old content.
-                self._note_missing(path)
+                self.searches.note_missing(path)
             stays = is_in_place and content and os.path.isfile(path) and os.access(path, os.R_OK | os.W_OK) and not os.path.islink(path)
             if os.path.isdir(path) and not os.path.islink(path):
                 if not stat.S_ISDIR(mode):
@@ -285,7 +245,7 @@ class WorkFolder:
                 make_stand_in(path, size, modified)
                 self._stand_ins.update(scan(path))
             self._known.update(scan(path))
-            self._shared.update(scan(path) if not stat.S_ISDIR(mode) else ())
+            self.deletions.expendable.update(scan(path) if not stat.S_ISDIR(mode) else ())
             self._keep({path + os.sep if stat.S_ISDIR(mode) else path})
         self._is_updating = False
 
@@ -301,19 +261,21 @@ class WorkFolder:
             with contextlib.suppress(OSError, TypeError):
                 self._note_change(os.fsdecode(args[0]))
                 if event in _CHANGES and is_own_caller("os", "pathlib", "corpgrid") and not os.path.lexists(args[0]):
-                    self._note_missing(os.fsdecode(args[0]))
+                    self.searches.note_missing(os.fsdecode(args[0]))
                 if (
                     event == "os.mkdir"
                     and is_own_caller("os", "pathlib")
                     and _must_be_new()
-                    and os.path.abspath(args[0]) not in self._checked
+                    and os.path.abspath(args[0]) not in self.searches.checked
                 ):
-                    self._exclusive.append(glob.escape(self._name_of(os.fsdecode(args[0]))))
+                    self._exclusive.append(glob.escape(self._places.name_of(os.fsdecode(args[0]))))
                 if event == "os.chmod" and is_own_caller("os", "pathlib", "corpgrid") and os.path.isdir(args[0]):
                     self._modes[os.path.abspath(os.fsdecode(args[0]))] = 0
                 if event in _CHANGES and event != "os.chmod":
                     self._has_removed |= (path := os.path.abspath(os.fsdecode(args[0]))) in self._sent or path in self._modes
                 self._note_write(os.fsdecode(args[_NEW_PATHS.get(event, 0)]), is_new=event in _NEW_PATHS)
+                if event in ("os.rename", "os.link"):
+                    self.deletions.targets.add(os.path.abspath(os.fsdecode(args[1])))
         elif event in background.STARTS:
             background.has_started = True
             self._note_change()
@@ -321,11 +283,13 @@ class WorkFolder:
             with contextlib.suppress(OSError, TypeError):  # A descriptor has no path.
                 given = os.fsdecode(args[0])
                 path = os.path.abspath(given)
-                if args[2] & _WRITES:
+                if args[2] & _WRITES or self._before_import is not None:
                     self._note_change(path)
-                if args[2] & _WRITES and self._is_private(path) and is_own_caller(*_STANDARD) and not os.access(path, os.F_OK):
+                if args[2] & _WRITES:
+                    self.deletions.targets.add(path)
+                if args[2] & _WRITES and self._places.is_private(path) and is_own_caller(*STANDARD) and not os.access(path, os.F_OK):
                     self._private.add(path)
-                if path.startswith(self._own) or path.endswith(".pyc") or args[2] & getattr(os, "O_DIRECTORY", 0):
+                if path.startswith(self._places.own) or path.endswith(".pyc") or args[2] & getattr(os, "O_DIRECTORY", 0):
                     return
                 keeps = self._keeps_content.setdefault(path, not args[2] & (os.O_TRUNC | os.O_EXCL))
                 if path in self._stand_ins:
@@ -334,22 +298,27 @@ class WorkFolder:
                 if args[2] & _WRITES:
                     self._note_write(given)
                     self._appended.update([path] if args[2] & os.O_APPEND and not args[2] & os.O_RDWR else [])
-                    if keeps and path in self._sent and (name := self._name_of(path)) not in self._digests:
+                    if keeps and path in self._sent and (name := self._places.name_of(path)) not in self._digests:
                         self._digests[name] = digest_of(path)
                 # A traceback looks for the client's source files.
-                is_source = path.endswith(".py") and not self._is_inside(path)
+                is_source = path.endswith(".py") and not self._places.is_inside(path)
                 if keeps and path not in self._known and not is_source and not os.access(path, os.F_OK):
-                    self._note_missing(given, is_check=not args[2] & _WRITES)
+                    self.searches.note_missing(given, is_check=not args[2] & _WRITES)
 
     def _note_change(self, path: str = "") -> None:
-        """Before a write or a subprocess, and after a call. It tells the changes of imports from those of the program."""
+        """Before a write or a subprocess. It tells the changes of imports from those of the program."""
         if "__pycache__" in path or (self._is_loading or _is_importing()) == (self._before_import is not None):
             return
         if self._before_import is None:
-            self._before_import = self._scan_with_scratch()
+            self._before_import = self.deletions.scan()
         else:
-            self._start_may_delete |= not self._before_import.keys().isdisjoint(self._gone())
+            self._end_import()
+
+    def _end_import(self) -> None:
+        if (before := self._before_import) is not None:
             self._before_import = None
+            self.deletions.note_import(before)
+            self.deletions.may_be_of_startup |= not before.keys().isdisjoint(self._gone())
 
     def _open_stand_in(self, path: str, flags: int) -> None:
         if flags & os.O_TRUNC and sys.platform != "win32":
@@ -357,35 +326,13 @@ class WorkFolder:
             os.chmod(path, mode := 0o666 & ~self._umask)
             self._known[path] = *self._known[path][:2], stat.S_IFREG | mode
         elif not flags & os.O_EXCL:
-            self._note_missing(path)
-
-    def _is_inside(self, path: str) -> bool:
-        return any(f"{path}{os.sep}".startswith(os.path.join(each, "")) for each in self._folders)
-
-    def _is_private(self, path: str) -> bool:
-        """Whether it is a hidden file of the home that is no cache, or lies directly in the temporary folder."""
-        if not (self._home and path.startswith(f"{self._home}/.")) or self._is_inside(path):
-            return False
-        return os.path.dirname(path) == paths.temporary if path.startswith(self._own) else not self._is_cache(path)
-
-    def _note_missing(self, given: str, is_check: bool = True) -> None:
-        """Libraries look for many settings in the home, so only the program's own look-ups count there."""
-        if not (path := os.path.abspath(given)).startswith(self._own):
-            is_setting = self._is_private(path) and is_own_caller(*_STANDARD)
-            self._searches[glob.escape(f"~{path.removeprefix(self._home or '')}" if is_setting else self._name_of(given))] = None
-            self._checked.update([path] if is_check else [])
-
-    def _note_import(self, name: str, folders: Sequence[str] | None = None, _: object = None) -> None:
-        """No finder has the module. The project may have it, if the program has computed its name."""
-        for folder in (folders or sys.path) if is_own_caller("importlib", "_frozen_importlib") else ():
-            if type(folder) is str and (path := os.path.abspath(f"{folder}/{name.rpartition('.')[2]}")).startswith(self._cwd):
-                self._searches.update(dict.fromkeys(glob.escape(self._name_of(path)) + end for end in (".py", "/*.py")))
+            self.searches.note_missing(path)
 
     def _note_write(self, given: str, is_new: bool = True) -> None:
-        if not (path := os.path.abspath(given)).startswith(self._own) and "__pycache__" not in path:
+        if not (path := os.path.abspath(given)).startswith(self._places.own) and "__pycache__" not in path:
             self.written.add(path)
             if is_new and not os.access(os.path.dirname(path), os.F_OK):
-                self._searches[glob.escape(self._name_of(os.path.dirname(os.path.normpath(given))))] = None
+                self.searches.note_path(os.path.dirname(os.path.normpath(given)))
 
     def take_outputs(
         self, limit: int, is_whole: bool, result: bytes | bytearray, keeps: bool, is_hurried: bool
@@ -396,7 +343,7 @@ class WorkFolder:
         them instead, except links that `outputs` might follow. Its scans grow with each output, so if it `is_hurried`, it looks only at
         what Python code has written.
         """
-        self._note_change()
+        self._end_import()
         self._flush()
         starts: dict[str, str] = {}
         is_hurried = is_hurried and not self._has_removed  # Both halves of a renaming arrive together, or neither does.
@@ -421,43 +368,45 @@ class WorkFolder:
             unread = {
                 path: sent for path in changed if changed[path][2] == STAND_IN_MODE and (sent := used.get(path) or used.get(changed[path]))
             }
-            self._exclusive += [glob.escape(self._name_of(path)) for path in unread.values()]
+            self._exclusive += [glob.escape(self._places.name_of(path)) for path in unread.values()]
             found -= unread.keys()
         scanned = "" if self.patterns is None else tuple(starts)
         gone = self._gone(now, scanned) if is_whole else []
-        refusal = self._refusal_of([*filter(self._is_delivered_deletion, gone)], found)
+        replaced = [path for path in found & self._sent if self._may_have_copied(path)]
+        refusal = self.deletions.refusal_of([*filter(self._is_delivered_deletion, gone)], replaced, found, self._known, self._digests)
         deleted = self._take_deleted(gone) if is_whole else {}
         folders = {path for path in changed if path.endswith(os.sep) and self._is_output_folder(path)}
         details = self._details_of({path: changed[path] for path in found | folders})
         modes = self._take_modes() if is_whole else {}
         if background.has_started:
             made = self._folders_of(changed) - self._modes.keys() - self.written
-            self._exclusive += [glob.escape(self._name_of(path)) for path in made]
+            self._exclusive += [glob.escape(self._places.name_of(path)) for path in made]
         self._known.update(changed)
-        updated = [self._name_of(path) for path in found if self._keeps_content.get(path)]
+        updated = [self._places.name_of(path) for path in found if self._keeps_content.get(path)]
         is_small = sum(changed[path][1] - self._continued.get(path, 0) for path in found) <= limit
-        contents = {self._name_of(path): self._content_of(path) for path in sorted(found) if is_small}
+        contents = {self._places.name_of(path): self._content_of(path) for path in sorted(found) if is_small}
         kept = next(filter(None, map(paths.worker_path_in, contents.values())), None)
         if keeps and is_small and not kept and not refusal:
             self._keep({path for path in found | folders if self.patterns is None or not stat.S_ISLNK(changed[path][2])})
-            self._ctimes.update((path, os.lstat(path).st_ctime_ns) for path in found)
+            self.deletions.ctimes.update((path, os.lstat(path).st_ctime_ns) for path in found)
         # What is still written to a removed file would be lost.
         for path in (removed := remove_unless_open(found - self._sent - background.held_open(found))):
             del self._known[path]
             self._known[os.path.join(os.path.dirname(path), "")] = FOLDER
-        for each in (self._keeps_content, self.written, self._private, self._checked, self._appended):
+        for each in (self._keeps_content, self.written, self._private, self.searches.checked, self._appended, self.deletions.targets):
             each.clear()
         if not is_small:
             raise OversizeError
         if kept:
             message = f"A binary file of the call contains the worker's path {kept}, which cannot be translated there."
-            raise OutputError("OUTPUT_REFUSED", message, fix="Pass and store relative paths.")
+            refusal = OutputError("OUTPUT_REFUSED", message, fix="Pass and store relative paths.")
         if refusal:
+            refusal.files = contents
             raise refusal
-        self._shared.update((path, changed[path]) for path in found)
+        self.deletions.expendable.update((path, changed[path]) for path in found - removed)
         bases = deleted | {name: digest for name, digest in self._digests.items() if name in contents}
-        self._digests.update((name, hashlib.sha256(contents[name]).digest()) for name in map(self._name_of, found - removed))
-        contents |= dict.fromkeys([*deleted, *modes, *(f"{self._name_of(path)}/" for path in folders)], b"")
+        self._digests.update((name, hashlib.sha256(contents[name]).digest()) for name in map(self._places.name_of, found - removed))
+        contents |= dict.fromkeys([*deleted, *modes, *(f"{self._places.name_of(path)}/" for path in folders)], b"")
         return contents, bases, [*updated, *modes], details | modes | dict.fromkeys(deleted, (DELETED, 0))
 
     def _gone(self, found: Iterable[str] = (), starts: str | tuple[str, ...] = "") -> list[str]:
@@ -466,65 +415,33 @@ class WorkFolder:
         return [path for path in missing if path.startswith(starts) and not mode_of(path)]
 
     def _is_delivered_deletion(self, path: str) -> bool:
-        name = self._name_of(path)
+        name = self._places.name_of(path)
         if self.patterns is not None:
             return any(matches(pattern, name) for pattern in self.patterns)
-        return not (os.path.isabs(name) or name.startswith("../") or self._is_cache(path))
+        return not (os.path.isabs(name) or name.startswith("../") or self._places.is_cache(path))
 
     def _take_deleted(self, gone: list[str]) -> dict[str, bytes]:
         """The deletions that are outputs, by name and with the earlier hashes."""
         deleted = {}
         for path in gone:
-            name = self._name_of(path)
+            name = self._places.name_of(path)
             if self._is_delivered_deletion(path):
                 deleted[f"{name}/" if path.endswith(os.sep) else name] = self._digests.get(name, b"")
-            elif self.patterns is None and not self._is_cache(path):
+            elif self.patterns is None and not self._places.is_cache(path):
                 self._strays.append(name)
             self._forget(path.removesuffix(os.sep), name)
-        self._has_removed = self._start_may_delete = False
+        self._has_removed = False
+        self.deletions.may_be_of_startup = self.deletions.may_be_of_startup and background.is_awaited()
         return deleted
-
-    def _refusal_of(self, deleted: list[str], outputs: set[str]) -> OutputError | None:
-        """A file that stays here may hold, in any format, the content of an older one that was deleted.
-
-        Second runs replace files and write caches, so only an exact copy counts for a replaced file.
-        """
-        if deleted and self._start_may_delete:
-            message = f"The script's top, the initializer or an import may have deleted {self._name_of(min(deleted))} on a worker."
-            return OutputError("OUTPUT_REFUSED", message, fix="Each new worker would repeat that, so delete it in the program.")
-        lost = [path for path in deleted if self._known.get(path, FOLDER)[1]]
-        oldest = min(lost, key=lambda path: (self._ctimes.get(path, 0), path), default=None)
-        replaced = [path for path in outputs & self._sent if self._may_have_copied(path)]
-        for path, version in self._left_behind(outputs) if lost or replaced else ():
-            status = os.lstat(path)
-            copied = (each for each in replaced if self._known[each][1] == version[1] and self._is_copy(path, version, each))
-            is_newer = oldest and max(status.st_ctime_ns, status.st_mtime_ns) >= self._ctimes.get(oldest, 0)
-            if source := oldest if is_newer else next(copied, None):
-                action = f"{'deleted' if is_newer else 'replaced'} {self._name_of(source)}"
-                message = f"The call has {action}, but {self._name_of(path)} would stay on its worker, and may be the only copy."
-                fix = "Remove that file in the call, or write it to a path that arrives. Or leave the deletion to the program."
-                return OutputError("OUTPUT_REFUSED", message, fix=fix)
-        return None
 
     def _may_have_copied(self, path: str) -> bool:
         """The earlier content of a replaced file."""
         is_used = self._keeps_content.get(path, True) and path not in self._appended
         return path in self._known and (is_used or self._has_removed or background.has_started)
 
-    def _is_copy(self, path: str, version: Version, source: str) -> bool:
-        is_newer = os.lstat(path).st_ctime_ns > self._ctimes.get(source, 0)
-        return version == self._known[source] or (is_newer and digest_of(path) == self._digests.get(self._name_of(source)))
-
-    def _left_behind(self, outputs: set[str]) -> Iterator[tuple[str, Version]]:
-        """The data that calls and the initializer have written, and that does not arrive."""
-        for path, version in self._scan_with_scratch().items():
-            is_internal = path == os.getenv(script.FILE_VARIABLE) or path.startswith("/dev/shm/sem.")
-            if version[1] and stat.S_ISREG(version[2]) and not is_internal and version != self._shared.get(path) and path not in outputs:
-                yield path, version
-
     def _forget(self, path: str, name: str) -> None:
         """A stand-in stays known, because a call may have moved it."""
-        for known in (self._known, self._modes, self._ctimes):
+        for known in (self._known, self._modes, self.deletions.ctimes):
             known.pop(path, None)
         self._known.pop(path + os.sep, None)
         self._digests.pop(name, None)
@@ -538,7 +455,7 @@ class WorkFolder:
         now = {path: mode for path, known in self._modes.items() if (mode := mode_of(path)) != known and stat.S_ISDIR(mode)}
         self._modes.update(now)
         wanted = [path for path in now if os.name == "posix" and path.startswith(self._cwd + os.sep) and self._is_output_folder(path)]
-        return {f"{self._name_of(path)}/": (now[path], 0) for path in wanted}
+        return {f"{self._places.name_of(path)}/": (now[path], 0) for path in wanted}
 
     def _details_of(self, versions: dict[str, Version]) -> dict[str, tuple[int, int]]:
         """The modes and times that the program has chosen, also for the folders of these paths."""
@@ -548,8 +465,8 @@ class WorkFolder:
             is_usual = (mode == usual or os.name != "posix") and not stat.S_ISLNK(mode)
             is_current = modified == earlier or self._started <= modified <= time.time_ns()
             own = (CONTINUED, 0) if path in self._continued else (0 if is_usual else mode, 0 if is_current else modified)
-            details.update({self._name_of(path): own} if any(own) else {})
-            folder = pathlib.PurePosixPath(self._name_of(os.path.dirname(path)))
+            details.update({self._places.name_of(path): own} if any(own) else {})
+            folder = pathlib.PurePosixPath(self._places.name_of(os.path.dirname(path)))
             folders.update(map(str, [folder, *folder.parents][:-1]))
         for name in folders if os.name == "posix" else ():
             if (mode := os.stat(os.path.join(self._cwd, name)).st_mode) & 0o777 != 0o777 & ~self._umask:
@@ -567,12 +484,12 @@ class WorkFolder:
         return data if b"\0" in data or data.startswith((b"\x80", b"%PDF")) else paths.client_text(data)
 
     def _is_output(self, path: str, result: bytes | bytearray) -> bool:
-        name = self._name_of(path)
+        name = self._places.name_of(path)
         if not (os.path.isfile(path) or os.path.islink(path)):
             return False
         if self.patterns is not None:
             return any(matches(pattern, name) for pattern in self.patterns)
-        if self._is_cache(path) and not ("/" in name and os.fsencode(name) in result):
+        if self._places.is_cache(path) and not ("/" in name and os.fsencode(name) in result):
             return False
         if is_stray := os.path.isabs(name) or name.startswith("../"):
             self._strays.append(name)
@@ -580,24 +497,9 @@ class WorkFolder:
 
     def _is_output_folder(self, path: str) -> bool:
         """Libraries make hidden ones that they never use."""
-        name = self._name_of(path)
+        name = self._places.name_of(path)
         is_wanted = self.patterns is None or any(matches(pattern, name) for pattern in self.patterns)
-        return is_wanted and not os.path.isabs(name) and "/." not in f"/{name}" and not self._is_cache(path)
-
-    def _is_cache(self, path: str) -> bool:
-        folder = next(each for each in (self._cwd, *self._folders, self._home or "/", "/") if path.startswith(os.path.join(each, "")))
-        return (is_cache if self._is_inside(path) else is_home_cache)(folder, os.path.relpath(path, folder).replace(os.sep, "/"))
-
-    def take_searches(self, counts: bool) -> list[Search]:
-        """Call it before the outputs are removed. A folder that the call has made was not missed."""
-        searches, self._searches = [Search(pattern, None, *kind or ()) for pattern, kind in self._searches.items()], {}
-
-        def counted(search: Search, pattern: str) -> Search:
-            found = [*found_by(pattern, search.has_hidden)]
-            return search._replace(matches=len(found if has_wildcard(search.pattern) else {*found} - self._stand_ins.keys()))
-
-        whole = [(each, os.path.join(glob.escape(self._cwd), each.pattern)) for each in searches]
-        return [counted(each, pattern) if counts else each for each, pattern in whole if not os.path.isdir(pattern)]
+        return is_wanted and not os.path.isabs(name) and "/." not in f"/{name}" and not self._places.is_cache(path)
 
     def take_exclusive(self) -> list[Search]:
         """Further searches: the folders that the call or its subprocesses have made in a way that may fail if they exist."""
@@ -608,127 +510,13 @@ class WorkFolder:
         """Those that cannot be returned, and those that are discarded."""
         strays, self._strays = self._strays[:_MAX_STRAYS], []
         discarded, self._discarded = self._discarded, {}
-        return strays, {self._name_of(path): digest for path, digest in discarded.items()}
+        return strays, {self._places.name_of(path): digest for path, digest in discarded.items()}
 
     def _scan_all(self) -> dict[str, Version]:
         """Without the hidden entries of the home, where libraries keep their caches."""
-        found = dict(each for folder in self._folders for each in scan(folder))
+        found = dict(each for folder in self._places.folders for each in scan(folder))
         with contextlib.suppress(OSError):
-            for entry in list(os.scandir(self._home)) if self._home else ():
+            for entry in list(os.scandir(self._places.home)) if self._places.home else ():
                 if not entry.name.startswith(".") and not entry.is_symlink() and entry.path not in mount_points:
                     found.update(scan(entry.path))
         return found
-
-    def _scan_with_scratch(self) -> dict[str, Version]:
-        return dict(each for folder in {*self._folders, *self._scratch} for each in scan(folder))
-
-    def _name_of(self, path: str) -> str:
-        """Relative to the working directory, unless it is an absolute path that stands for none of the client's folders."""
-        if not os.path.isabs(path):
-            return os.path.normpath(os.path.join(os.path.relpath(os.getcwd(), self._cwd), path)).replace(os.sep, "/")
-        path = paths.visible(path)
-        is_known = f"{path}{os.sep}".startswith(tuple(os.path.join(each, "") for each in (self._cwd, *paths.mounts.values())))
-        is_known = is_known or paths.client_path(path) != path
-        return os.path.relpath(path, self._cwd).replace(os.sep, "/") if is_known else path
-
-    def _note_search(self, pattern_of: Callable[..., Any], is_own: bool, has_hidden: bool, /, *args: Any, **kwargs: Any) -> None:
-        with contextlib.suppress(OSError, TypeError, ValueError):
-            if not (pattern := os.fsdecode(pattern_of(*args, **kwargs))).startswith(self._own):
-                kind = is_own, is_own and (has_hidden or bool(kwargs.get("include_hidden")))
-                name = self._name_of(pattern)
-                self._searches[name] = max(kind, self._searches.get(name) or kind)
-
-    def _watch_searches(self) -> None:
-        """A search in a folder that was not sent raises nothing. Those of libraries count only if they find nothing."""
-
-        def below(folder: Any = ".", *rest: Any) -> str:
-            return os.path.join(glob.escape(os.fsdecode(folder or ".")), *map(os.fsdecode, rest))
-
-        def watched(search: Callable[..., Any], pattern_of: Callable[..., str], has_hidden: bool = False) -> Callable[..., Any]:
-            def results(found: Iterator[Any], note: Callable[[], None]) -> Iterator[Any]:
-                is_empty = True
-                for each in found:
-                    is_empty = False
-                    yield each
-                if is_empty:
-                    note()
-
-            @functools.wraps(search)
-            def searching(*args: Any, **kwargs: Any) -> Any:
-                is_own = is_own_caller("glob", "shutil", "corpgrid")
-                note = functools.partial(self._note_search, pattern_of, is_own, has_hidden, *args, **kwargs)
-                if is_own:
-                    note()
-                return results(search(*args, **kwargs), note)
-
-            return searching
-
-        def listing(search: Callable[..., Any]) -> Callable[..., Any]:
-            @functools.wraps(search)
-            def searching(path: Any = None) -> Any:
-                if is_own_caller("shutil", "tarfile"):
-                    self._note_search(below, True, True, path, "*")
-                return search(path)
-
-            return searching
-
-        def walking(walk: Callable[..., Any]) -> Callable[..., Any]:
-            """The program may skip folders, so each one counts by itself."""
-
-            def steps(found: Iterator[Any]) -> Iterator[Any]:
-                for step in found:
-                    self._note_search(below, True, True, step[0], "*")
-                    yield step
-
-            @functools.wraps(walk)
-            def searching(top: Any, *args: Any, **kwargs: Any) -> Any:
-                is_own = is_own_caller("shutil", "pathlib", "corpgrid")
-                if is_own or not os.path.isdir(top):
-                    self._note_search(below, False, False, top, "**", "*")
-                return steps(walk(top, *args, **kwargs)) if is_own else walk(top, *args, **kwargs)
-
-            return searching
-
-        os.scandir = listing(os.scandir)
-        os.supports_fd.update([os.scandir] if os.name == "posix" else [])
-        os.listdir = listing(_except_package_searches(os.listdir))
-        glob.iglob = watched(glob.iglob, lambda pathname, root_dir=None, **_: below(root_dir, pathname))
-        os.walk = walking(os.walk)
-        if sys.version_info[:2] == (3, 12):  # Later versions call `os.walk`.
-            pathlib.Path.walk = walking(pathlib.Path.walk)  # type: ignore[method-assign]
-        pathlib.Path.iterdir = watched(pathlib.Path.iterdir, lambda path: below(path, "*"), True)  # type: ignore[method-assign]
-        for name, middle in (("glob", ""), ("rglob", "**")):
-            search = getattr(pathlib.Path, name)
-            setattr(pathlib.Path, name, watched(search, lambda path, pattern, middle=middle, **_: below(path, middle, pattern), True))
-
-    def _watch_checks(self) -> None:
-        """Only the program's own checks count, because libraries look for many files that they do not need."""
-
-        def watch(owner: Any, name: str) -> None:
-            check = getattr(owner, name)
-
-            @functools.wraps(check)
-            def watched(path: Any, *args: Any, **options: Any) -> Any:
-                found = check(path, *args, **options)
-                if (
-                    not found
-                    and is_own_caller()
-                    and (not os.path.lexists(path) or (owner is os and os.path.abspath(path) in self._stand_ins))
-                ):
-                    with contextlib.suppress(TypeError, ValueError):
-                        self._note_missing(os.fsdecode(path))
-                return found
-
-            if owner is os.path and check.__module__ == "genericpath":
-                setattr(genericpath, name, watched)  # A pickle names the function by that module.
-            elif owner is os.path:
-                watched.__module__ = owner.__name__
-            setattr(owner, name, watched)
-
-        supporting = [each for each in (os.supports_dir_fd, os.supports_effective_ids, os.supports_follow_symlinks) if os.access in each]
-        watch(os, "access")
-        for each in supporting:
-            each.add(os.access)
-        for owner, names in ((os.path, ("exists", "isfile", "isdir")), (pathlib.Path, ("exists", "is_file", "is_dir"))):
-            for name in names:
-                watch(owner, name)

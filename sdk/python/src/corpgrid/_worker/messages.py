@@ -255,6 +255,7 @@ class Outcome(enum.IntEnum):
     """The payload encodes the description of the part that is not data."""
     NOT_PICKLABLE = 5
     TOO_LARGE = 6
+    """It has a payload if the files of the call were dropped too."""
     GENERATOR = 7
     FILES = 8
     """It belongs to the preceding call. The payload encodes its outputs by name, their earlier hashes, the names of those that

@@ -1,6 +1,7 @@
 """Scans the worker's folders after each batch, without the sandbox taking that for a search by a call."""
 
 import contextlib
+import hashlib
 import os
 import struct
 import sys
@@ -28,6 +29,14 @@ if sys.platform == "linux":
 
         _buffer = ctypes.create_string_buffer(_STATX.size)
         _statx = ctypes.CDLL(None).statx
+
+
+def digest_of(path: str | os.PathLike[str]) -> bytes:
+    digest = hashlib.sha256()
+    with open(path, "rb") as file:
+        while block := file.read(2**20):
+            digest.update(block)
+    return digest.digest()
 
 
 def _version_of(entry: os.DirEntry[str], path: str) -> Version:
@@ -80,7 +89,8 @@ def _below(folder: str) -> Iterator[tuple[str, Version]]:
         for entry in entries:
             path = start + entry.name
             if not entry.is_dir(follow_symlinks=False):
-                yield path, _version_of(entry, path)
+                with contextlib.suppress(FileNotFoundError):
+                    yield path, _version_of(entry, path)
             elif entry.name not in _SKIPPED and path not in mount_points:
                 yield from _below(path)
 
