@@ -299,8 +299,12 @@ def test_the_cache_of_an_import_inside_a_call_blocks_no_deletion(grid: LocalGrid
 
 def test_a_restart_keeps_the_copies_of_calls_apart_from_the_files_of_the_top(tmp_path: Path) -> None:
     script = """
-        import shutil, tempfile
-        pathlib.Path(tempfile.mkdtemp(), "of the top").write_text("cache")
+        import multiprocessing, tempfile
+        def spawn():
+            with multiprocessing.get_context("spawn").Pool(1) as inner:
+                inner.apply(int)
+        if not multiprocessing.parent_process() and "-c" not in sys.orig_argv:
+            pathlib.Path(tempfile.mkdtemp(), "of the top").write_text("cache")
         STEP = 0
         def step(function, *args):
             return function(*args), STEP
@@ -308,7 +312,7 @@ def test_a_restart_keeps_the_copies_of_calls_apart_from_the_files_of_the_top(tmp
             with grid(1) as pool:
                 pool.submit(os.system, "echo 1 > a; echo 2 > b").result()
             with grid(1, files=["a", "b"]) as pool:
-                for STEP, call in enumerate([(int,), (os.remove, "a"), (os.system, "gzip < b > $TMP/kept"), (os.remove, "b")]):
+                for STEP, call in enumerate([(spawn,), (os.remove, "a"), (os.system, "gzip < b > $TMP/kept"), (os.remove, "b")]):
                     print("kept would stay" in str(pool.submit(step, *call).exception()), os.path.exists("a"), os.path.exists("b"))
     """
     assert run_script(tmp_path, script) == ["False True True", "False False True", "False False True", "True False True"]

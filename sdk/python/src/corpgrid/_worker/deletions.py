@@ -80,6 +80,6 @@ class Deletions:
     def _left_behind(self, files: Iterable[tuple[str, Version]], outputs: set[str]) -> Iterator[tuple[str, Version]]:
         """The data that calls and the initializer have written, and that does not arrive."""
         for path, version in files:
-            is_internal = path == os.getenv(script.FILE_VARIABLE) or path.startswith("/dev/shm/sem.")
+            is_internal = script.FILE_PREFIX in path or path.startswith("/dev/shm/sem.")
             if version[1] and stat.S_ISREG(version[2]) and not is_internal and version != self.expendable.get(path) and path not in outputs:
                 yield path, version

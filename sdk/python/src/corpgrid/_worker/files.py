@@ -151,11 +151,13 @@ class WorkFolder:
 
     @contextlib.contextmanager
     def running_top(self) -> Iterator[None]:
+        before = self._known
         self._is_loading = True
         try:
             yield
         finally:
             self.discard_writes()
+            self.deletions.expendable.update(self._known.items() - before.items())
             self._is_loading = False
 
     @contextlib.contextmanager

@@ -22,6 +22,7 @@ from .messages import TopSource
 from .rename import replace
 from .sources import sources_of
 
+FILE_PREFIX = "corpgrid-script-"
 FILE_VARIABLE = "CORPGRID_SCRIPT_DEFINITIONS"
 _main = types.ModuleType("__main__")
 namespace = vars(_main)
@@ -106,7 +107,7 @@ class _Spec(ModuleSpec):
     def name(self) -> str:
         global _is_saved
         if not _is_saved:
-            path = os.environ.setdefault(FILE_VARIABLE, os.path.join(tempfile.gettempdir(), f"corpgrid-script-{os.getpid()}"))
+            path = os.environ.setdefault(FILE_VARIABLE, os.path.join(tempfile.gettempdir(), f"{FILE_PREFIX}{os.getpid()}"))
             with open(f"{path}.new", "wb") as file:
                 cloudpickle.dump(_top, file)
                 file.write(pickle_result({name: value for name, value in _definitions.items() if _can_be_pickled(value)}))
