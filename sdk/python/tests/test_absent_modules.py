@@ -15,14 +15,17 @@ from typing import Any
 import cloudpickle
 import pytest
 from local_grid import LocalGrid
+from test_worker_files import write
 
 import corpgrid
 from corpgrid._environment import Environment
+from corpgrid._environment.commands import commands_of
+from corpgrid._environment.installed import Package
 from corpgrid._options import Options
 from corpgrid._outcomes import Record, ending_of
 from corpgrid._worker.encode import encode
 from corpgrid._worker.messages import Outcome
-from corpgrid._worker.own_python import _python_commands
+from corpgrid._worker.own_python import _python_commands, use_own_python
 
 pytestmark = pytest.mark.timeout(120)
 FALLBACK = "try:\n    import {}\nexcept ImportError:\n    pass"
@@ -223,3 +226,24 @@ def test_a_command_of_another_python_or_with_options_is_not_redirected(tmp_path:
         (tmp_path / str(number)).chmod(0o755)
     monkeypatch.setenv("PATH", str(tmp_path))
     assert sorted(each.name for each in _python_commands(tmp_path / "python")) == ["0", "1", "2"]
+
+
+def test_the_commands_of_a_copied_package_are_on_the_path(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    info = tmp_path / "lib/tool-1.dist-info"
+    scripts = {"of-python": "#!/client/bin/python\nimport library\nprint('python')", "of-shell": "#!/bin/sh\necho shell", "of-entry": ""}
+    write({f"bin/{name}": text for name, text in scripts.items()})
+    write({f"{info}/RECORD": "".join(f"../bin/{name},,\n" for name in scripts)})
+    write({f"{info}/entry_points.txt": "[console_scripts]\nof-entry = builtins:print [extra]\nnot-on-path = builtins:print"})
+    for name in scripts:
+        Path("bin", name).chmod(0o755)
+    monkeypatch.setenv("PATH", str(tmp_path / "bin"))
+    files = commands_of([Package("tool", "1", info, {})], [])
+    for name, file in files.items():
+        write({f"worker/.packages/{name}": file.decode() if isinstance(file, bytes) else file.read_text()})
+        Path("worker/.packages", name).chmod(0o755)
+    write({"worker/.packages/library.py": ""})
+    monkeypatch.setenv("PATH", os.defpath)
+    monkeypatch.setenv("PYTHONPATH", str(tmp_path / "worker/.packages"))
+    monkeypatch.setattr(sys, "executable", sys.executable)
+    use_own_python(str(tmp_path / "worker"), str(tmp_path / "notes"))
+    assert subprocess.check_output("of-python; of-shell; of-entry; ! command -v not-on-path", shell=True) == b"python\nshell\n\n"

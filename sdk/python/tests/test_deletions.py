@@ -12,6 +12,7 @@ import threading
 from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import Any
+from unittest.mock import Mock
 
 import cloudpickle
 import pytest
@@ -20,6 +21,7 @@ from test_worker_files import run, write
 from test_worker_state import run as run_script
 
 import corpgrid
+from corpgrid._open_job import OpenJob
 
 pytestmark = pytest.mark.timeout(120)
 CLEANERS = {
@@ -371,3 +373,116 @@ def test_replacing_an_output_does_not_scan_the_home(home: dict[str, str]) -> Non
         executor.submit(int).result()
         executor.submit(update).result()
     assert contents() == {"a": "RESULT"}
+
+
+def replace_with_link() -> None:
+    os.rename("out", "v1")
+    os.symlink("v1", "out")
+
+
+def replace_with_file() -> None:
+    text = Path("out/sub/a").read_text()
+    shutil.rmtree("out")
+    Path("out").write_text(text)
+
+
+def replace_with_folder() -> None:
+    os.rename("out/sub/a", "b")
+    os.renames("b", "out/sub/a/part")
+
+
+@pytest.mark.parametrize("workers", [1, 2])
+@pytest.mark.parametrize(
+    ("change", "name"), [(replace_with_link, "v1/sub/a"), (replace_with_file, "out"), (replace_with_folder, "out/sub/a/part")]
+)
+def test_a_path_that_changes_its_type_arrives_with_its_own_call(workers: int, change: Callable[[], None], name: str) -> None:
+    return_file("out/sub/a")
+    with corpgrid.Executor(workers, files="out/**") as executor:
+        executor.submit(change).result()
+        assert Path(name).read_text() == "result"
+        executor.submit(int).result()
+    assert (Path(name).read_text(), Path("out").is_symlink()) == ("result", change is replace_with_link)
+
+
+def test_a_failed_write_deletes_nothing(monkeypatch: pytest.MonkeyPatch) -> None:
+    return_file("out/a")
+    monkeypatch.setattr("corpgrid._files.outputs.replace", Mock(side_effect=OSError("No space left")))
+    assert "No space left" in str(run(os.rename, "out", "new"))
+    assert contents() == {"out/a": "result"}
+
+
+def update_atomically(name: str) -> None:
+    Path("new").write_text(Path(name).read_text() + "!")
+    os.replace("new", name)
+
+
+@pytest.mark.parametrize("workers", [1, 2])
+def test_an_output_may_be_read_and_replaced_atomically_unless_it_was_edited(grid: LocalGrid, workers: int) -> None:
+    return_file("a")
+    with corpgrid.Executor(workers, files="a") as executor:
+        for _ in range(2):
+            executor.submit(update_atomically, "a").result()
+        assert contents() == {"a": "result!!"}
+    during_the_next_call(grid, lambda: write({"a": "edited"}))
+    assert (type(run(update_atomically, "a")), contents()) == (corpgrid.OutputError, {"a": "edited"})
+
+
+def test_a_call_may_rename_the_file_of_a_future_that_it_waits_for() -> None:
+    with corpgrid.Executor(2) as executor:
+        with executor._dispatcher._lock:
+            future = executor.submit(os.rename, executor.submit(lambda: Path("a").write_text("result") and "a"), "b")
+        future.result()
+    assert contents() == {"b": "result"}
+
+
+def test_the_advice_for_a_deleted_input_keeps_the_other_outputs() -> None:
+    write({"a": "mine"})
+    assert 'outputs=["a", "**"]' in str(run(os.rename, "a", "b"))
+    assert (run(os.rename, "a", "b", outputs=["a", "**"]), contents()) == (None, {"b": "mine"})
+
+
+@pytest.fixture
+def detach(grid: LocalGrid, monkeypatch: pytest.MonkeyPatch) -> Callable[..., Callable[[], list[Any]]]:
+    """Gives the function that collects the map. All files count as newer than the map."""
+
+    def start(function: Callable[..., object], arguments: list[Any], **options: Any) -> Callable[[], list[Any]]:
+        def find(*_: object) -> Any:
+            for name in grid._jobs.keys() - earlier:
+                if "DETACHED_CALLS" in (spec := grid._jobs[name]["spec"])["env"]:
+                    return {"id": name, "submittedAt": 0}, {"env": spec["env"], "command": spec["run"]}, True
+            return None
+
+        def collect() -> list[Any]:
+            with corpgrid.Executor(1) as executor:
+                return list(executor.collect("map", return_exceptions=True))
+
+        earlier = set(grid._jobs)
+        monkeypatch.setattr("corpgrid._detached._find", find)
+        monkeypatch.setattr(OpenJob, "detach", OpenJob.close)
+        with corpgrid.Executor(1, **options) as executor:
+            list(executor.map(function, arguments, detach="map"))
+        return collect
+
+    return start
+
+
+@pytest.mark.parametrize("change", [os.remove, lambda name: Path(name).write_text("of the map")])
+def test_collecting_again_keeps_a_newer_output(detach: Callable[..., Any], change: Callable[[str], None]) -> None:
+    return_file("a")
+    collect = detach(change, ["a"], files="a")
+    return_file("a", "newer")
+    assert ("after the map was detached" in str(collect()[0]), contents()) == (True, {"a": "newer"})
+
+
+def test_a_map_that_has_appended_to_a_new_file_can_be_collected_again(detach: Callable[..., Any]) -> None:
+    def append(name: str) -> None:
+        with open(name, "a") as file:
+            file.write("new\n")
+
+    assert (detach(append, ["log"] * 3)(), contents()) == ([None] * 3, {"log": "new\n" * 3})
+
+
+def test_a_detached_maps_miss_is_not_forgotten_when_the_file_is_written_again(detach: Callable[..., Any]) -> None:
+    collect = detach(os.path.exists, ["settings"])
+    write({"settings": "text"})
+    assert "found no settings" in str(collect()[0])

@@ -445,7 +445,7 @@ def test_a_missed_file_is_sent_without_limit(monkeypatch: pytest.MonkeyPatch) ->
 def test_a_detached_map_is_described_without_the_project(grid: LocalGrid, monkeypatch: pytest.MonkeyPatch) -> None:
     specs: list[object] = []
     monkeypatch.setattr("corpgrid._detached.start", lambda _, spec, *__: specs.append(spec))
-    monkeypatch.setattr("corpgrid._detached.Collection", lambda *args: specs.append(args[-1].sent) or Mock())
+    monkeypatch.setattr("corpgrid._detached.Collection", lambda *args: specs.append(args[3].sent) or Mock())
     Path("data").write_bytes(bytes(2**20))
     with corpgrid.Executor(1) as executor:
         executor.map(abs, [1], detach="first")

@@ -92,7 +92,8 @@ def _error_of(records: list[Record], count: int) -> GridError | None:
 class Collection:
     """Reads the results from the grid, which keeps them until the job is deleted."""
 
-    def __init__(self, connection: Connection, options: Options, name: str, origin: Origin) -> None:
+    def __init__(self, connection: Connection, options: Options, name: str, origin: Origin, is_late: bool = True) -> None:
+        """Unless it `is_late`, the program has just asked for these calls, and expects their effects now."""
         if (found := _find(connection, name)) is None:
             raise NotFoundError("NOT_FOUND", f"No map is detached as {name!r}.", fix="`corpgrid jobs` lists the names.")
         job, description, is_own = found
@@ -113,9 +114,9 @@ class Collection:
             self._console.note(f"the map {name!r} belongs to {printable(job['submittedBy'])}")
         self._job = OpenJob(connection, lambda error: self._console.waiting("waiting for the coordinator", error.message), job["id"])
         self._options = options
-        self._outputs = Outputs(connection, options)
-        self._missed = MissedFiles(self._job.get, origin, options)
         self._sent_at = job["submittedAt"] / 1000
+        self._outputs = Outputs(connection, options, job["id"], self._sent_at if is_late else math.inf)
+        self._missed = MissedFiles(self._job.get, origin, options, collected=self._outputs.collected)
         self._finished: dict[int, Mapping[str, Any]] = {}
 
     def endings(self, check_time: Callable[[], None]) -> Iterator[tuple[Any, BaseException | None]]:

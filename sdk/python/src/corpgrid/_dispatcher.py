@@ -332,6 +332,7 @@ class Dispatcher:
                 return
             del self._blocked[call]
             if not is_cancelled and error is None:
+                call.submitted_at = time.time()
                 self._session.has_unexamined_files = True  # The call may read a file that an earlier one has replaced.
                 self._waiting.append(call)
                 return

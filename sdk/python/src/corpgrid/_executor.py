@@ -267,7 +267,7 @@ class Executor(concurrent.futures.Executor):
                 if futures_of(call):
                     add_results(call, self._dispatcher.session().packer, None)
             _detached.start(self._dispatcher.session().connection, self._dispatcher.current_spec(), detach, calls, self._options.is_single)
-            return self.collect(detach, timeout=timeout)
+            return self._collect(detach, timeout, return_exceptions=False, is_late=False)
         deadline = None if timeout is None else time.monotonic() + timeout
         pending = self._slots(fn, zip(*iterables, strict=False))
         slots: deque[Slot] = deque()
@@ -285,6 +285,9 @@ class Executor(concurrent.futures.Executor):
         `outputs` and `pickle_results` of the map. The grid keeps the results until the job is deleted. Raises NotFoundError.
         """
         _check_name(name)
+        return self._collect(name, timeout, return_exceptions, is_late=True)
+
+    def _collect(self, name: str, timeout: float | None, return_exceptions: bool, is_late: bool) -> Iterator[Any]:
         deadline = math.inf if timeout is None else time.monotonic() + timeout
 
         def check_time() -> None:
@@ -301,7 +304,7 @@ class Executor(concurrent.futures.Executor):
         connection = self._connect()  # Its own, so that the results can be read after a shutdown.
         iterator = results()
         weakref.finalize(iterator, connection.close)
-        collection = _detached.Collection(connection, self._options.in_working_directory(), name, self._dispatcher.origin)
+        collection = _detached.Collection(connection, self._options.in_working_directory(), name, self._dispatcher.origin, is_late)
         return iterator
 
     def shutdown(self, wait: bool = True, *, cancel_futures: bool = False) -> None:

@@ -19,6 +19,7 @@ from .._file_set import upload_file_set
 from .._program.imports import loaded_sources
 from .._worker.messages import STUB
 from .._worker.startup.sitecustomize import UNSENT
+from .commands import commands_of
 from .installed import Package, installed_packages
 from .origin import WELL_KNOWN, is_for_other_system, private_reason
 from .own_code import OwnCode
@@ -51,6 +52,7 @@ class Plan:
     """The own packages whose files exceed the limits."""
     unsent: list[Package]
     """Those of `can_send`."""
+    copied: list[Package]
 
 
 @dataclass(frozen=True)
@@ -96,7 +98,7 @@ def describe(
     parts: list[Mapping[str, Path | bytes]] = [
         plan.package_files,
         plan.added_files,
-        bytecode_of(plan.added_files) | stubs | _metadata_of(listed),
+        bytecode_of(plan.added_files) | stubs | _metadata_of(listed) | commands_of(plan.copied, plan.unsent),
     ]
     sets: list[Mapping[str, Path | bytes]] = [
         *({f"{_PACKAGES}/{path}": file for path, file in part.items()} for part in parts),
@@ -178,7 +180,8 @@ def make_plan(
             can_send.update(dict.fromkeys(package.modules, package not in missing and package not in private))
     files = {**files_of(chosen.copied - added, deferred), **_client_files(replaced)}
     stubs = [name for each in deferred for name in each.modules]
-    return Plan(request, files, files_of(added), stubs, code.files, absent, can_send, code.incomplete, unsent)
+    copied = sorted(chosen.copied | added, key=lambda each: each.name)
+    return Plan(request, files, files_of(added), stubs, code.files, absent, can_send, code.incomplete, unsent, copied)
 
 
 def _metadata_of(unsent: Iterable[Package]) -> dict[str, bytes]:

@@ -4,6 +4,7 @@ import contextlib
 import glob
 import itertools
 import json
+import math
 import os
 import re
 import subprocess
@@ -23,6 +24,7 @@ from .._worker.patterns import found_by, has_wildcard, is_cache, is_home_cache, 
 from .._worker.scan import birth_time, digest_of
 from .local_disk import LocalDisk
 from .record import Miss, MissFinder, Origin, named, notes_on
+from .returned import ReturnedFiles
 
 _MAX_ADVISED = 8
 _MAX_MATCHES = 1_000_000
@@ -53,13 +55,22 @@ class MissedFiles:
     """For one job."""
 
     def __init__(
-        self, get: Callable[[str], Any], origin: Origin, options: Options, add: Callable[[Sequence[Miss]], frozenset[Path]] | None = None
+        self,
+        get: Callable[[str], Any],
+        origin: Origin,
+        options: Options,
+        add: Callable[[Sequence[Miss]], frozenset[Path]] | None = None,
+        collected: ReturnedFiles | None = None,
     ) -> None:
-        """`get` reads a route of the job. `add` gives later jobs the files that it can, and returns these; None if no call may repeat."""
+        """`get` reads a route of the job. `add` gives later jobs the files that it can, and returns these; None if no call may repeat.
+
+        A detached map has the files that were `collected` from it.
+        """
         self._get = get
         self._origin = origin
         self._options = options
         self._add = add
+        self._collected = collected
         self._disk = LocalDisk(options.cwd)
         main = getattr(sys.modules.get("__main__"), "__file__", None)
         self._script = Path(os.path.abspath(main)) if main else options.cwd
@@ -154,11 +165,12 @@ class MissedFiles:
                         yield Miss(path, "absolute" if is_absolute else "relative", self._disk.is_private(path), is_listed)
 
     def _is_missed(self, path: Path, sent_at: float, counts_caches: bool) -> bool:
-        """A file that is newer than the call would have been missing in a pool too."""
+        """A file that is newer than the call would have been missing in a pool too. Only a detached map's own outputs are surely newer."""
+        is_older = _is_older(path, sent_at) or bool(self._collected and path.is_file() and not self._collected.had(path))
         cwd, prefix = self._options.cwd, Path(sys.prefix)
         if not (counts_caches or path in self._origin.stand_ins) and path.is_relative_to(cwd):
-            return _is_older(path, sent_at) and not is_cache(str(cwd), path.relative_to(cwd).as_posix())
-        return _is_older(path, sent_at) and not (prefix in path.parents and cwd in prefix.parents)
+            return is_older and not is_cache(str(cwd), path.relative_to(cwd).as_posix())
+        return is_older and not (prefix in path.parents and cwd in prefix.parents)
 
     def _recorded(self, result: Mapping[str, Any], sent_at: float) -> list[Miss]:
         """What libraries and subprocesses have missed in a shard."""
@@ -176,7 +188,7 @@ class MissedFiles:
 
     def _counted(self, observations: list[Any], sent_at: float) -> Iterator[Miss]:
         """As for `corpgrid run`, the machine's software and the hidden files of the home do not count."""
-        for miss in MissFinder(self._origin).new_misses({"observations": observations}, sent_at) if observations else ():
+        for miss in MissFinder(self._origin).new_misses({"observations": observations}, math.inf) if observations else ():
             path = miss.path
             is_searched = miss.is_listed and any(path.parent == top or (deep and path.is_relative_to(top)) for top, deep in self._searched)
             is_setting = miss.how == "system" or (miss.how == "home" and "/." in path.as_posix())

@@ -1,8 +1,10 @@
 """Writes the files that calls have sent back. The device chose their names and contents, so each is checked here."""
 
+import contextlib
 import hashlib
 import itertools
 import json
+import math
 import os
 import re
 import shutil
@@ -11,7 +13,7 @@ import sys
 import threading
 import time
 import uuid
-from collections.abc import Mapping, Set
+from collections.abc import Iterator, Mapping, Set
 from pathlib import Path
 from typing import Any
 
@@ -24,7 +26,7 @@ from .._outcomes import Record
 from .._worker.messages import CONTINUED, DELETED, Outcome
 from .._worker.patterns import literal_start, matches
 from .._worker.rename import replace
-from .._worker.scan import digest_of
+from .._worker.scan import digest_of, scan, stamp_of
 from .._worker.system import descriptors_of
 from .names import StoredNames
 from .project import InodeVersion, current_version
@@ -44,7 +46,8 @@ _TRUST = 'use Executor(job={"constraints": {"trusted": True}}).'
 
 
 class Outputs:
-    def __init__(self, connection: Connection, options: Options) -> None:
+    def __init__(self, connection: Connection, options: Options, job: str = "", detached_at: float = math.inf) -> None:
+        """`job` is that of a detached map, which may be collected late or again. It leaves the files that are newer than `detached_at`."""
         self._connection = connection
         self._cwd = options.cwd
         self._patterns = options.outputs
@@ -59,6 +62,8 @@ class Outputs:
         """When the written files of a call last failed to arrive. They may have the only copy of a file that another call deletes."""
         self._is_single = options.is_single
         self.returned = ReturnedFiles(options.cwd)
+        self.collected = ReturnedFiles(options.cwd, job) if job else None
+        self._detached_at = detached_at
         self._stored = StoredNames().path_of
 
     def note_ending(self, record: Record, error: BaseException | None, miss: GridError | None) -> None:
@@ -110,16 +115,18 @@ class Outputs:
                 mode, modified = details.get(name, (0, 0))
                 try:
                     problem = self._problem(name if data else name.removesuffix("/"), device, links, mode)
+                    problem = problem or self._problem_of_age(name, data)
+                    is_free = self._cwd / self._stored(name.rstrip("/")) in deleted
                     if name in links:
-                        problem = problem or self._problem_of_link(name, os.fsdecode(data), written, sent, device)
+                        problem = problem or self._problem_of_link(name, os.fsdecode(data), written, sent, device, is_free)
                     elif mode == DELETED:
                         problem = problem or self._problem_of_deletion(name.rstrip("/"), deleted, bases.get(name), since)
                     elif mode == CONTINUED:
                         is_open = problem or descriptors_of([str(self._cwd / name)], only_writing=True)
                         problem = problem if is_open else ("was opened above the guard, and is closed here", "Open it in the call.")
-                    elif not name.endswith("/"):
+                    elif not name.endswith("/") and not is_free:
                         problem = problem or self._loss(name, data, bases.get(name), name in updated, since, (mode, modified))
-                    elif name in updated:
+                    elif name.endswith("/") and name in updated:
                         problem = problem or self._problem_of_mode(name[:-1], mode)
                 except (OSError, ValueError, RuntimeError) as error:
                     problem = f"cannot be written: {error}", None
@@ -128,20 +135,19 @@ class Outputs:
                         f"The file {name[:300]!r} of a call on {result.get('deviceName') or 'a device'} {problem[0]}.", problem[1], written
                     )
             folders = {each for name in written for each in Path(self._stored(name.rstrip("/")), "x").parents}
-            new = [each for each in folders if f"{each.as_posix()}/" in details and not (self._cwd / each).exists()]
+            new = [each for each in folders if f"{each.as_posix()}/" in details and not (self._cwd / each).is_dir()]
             new += [
                 each for each in folders if (name := each.as_posix()) in (self._patterns or ()) and f"{name}/" in updated & details.keys()
             ]
             try:
-                for path in sorted(filter(os.path.lexists, deleted), reverse=True):
-                    (os.rmdir if _is_folder(path) else os.remove)(path)
-                for name, data in written.items():
-                    if name.endswith("/"):
-                        (self._cwd / self._stored(name[:-1])).mkdir(parents=True, exist_ok=True)
-                    elif name in links:
-                        self._write_link(name, data)
-                    else:
-                        self._write(name, data, *details.get(name, (0, 0)))
+                with _deleting(deleted):
+                    for name, data in written.items():
+                        if name.endswith("/"):
+                            (self._cwd / self._stored(name[:-1])).mkdir(parents=True, exist_ok=True)
+                        elif name in links:
+                            self._write_link(name, data)
+                        else:
+                            self._write(name, data, *details.get(name, (0, 0)))
                 for folder in new:
                     (self._cwd / folder).chmod(_folder_mode(details[f"{folder.as_posix()}/"][0]))
                 self.links.update(self._cwd / self._stored(name) for name in links if self._is_single and self._patterns is None)
@@ -158,8 +164,8 @@ class Outputs:
     def _problem(self, name: str, device: str | None, links: Set[str], mode: int) -> tuple[str, str | None] | None:
         parts = name.split("/")
         is_bad = any(_BAD_NAME.fullmatch(part) or (os.name == "nt" and _SHORT_NAME.fullmatch(part)) for part in parts)
-        is_bad = is_bad or any("/".join(parts[:length]) in links for length in range(1, min(len(parts), 65)))
-        if is_bad or len(name) > 2048 or len(parts) > 64:
+        is_below_link = any("/".join(parts[:length]) in links for length in range(1, min(len(parts), 65)))
+        if is_bad or (is_below_link and mode != DELETED) or len(name) > 2048 or len(parts) > 64:
             return "has a name that cannot be used here", None
         starts = [self._cwd / self._stored(literal_start(pattern)) for pattern in self._patterns or () if matches(pattern, name)]
         starts = [self._cwd] if self._patterns is None else starts
@@ -183,6 +189,13 @@ class Outputs:
             return "can be written by everyone, and that device is not trusted", f"Give it another mode, or {_TRUST}"
         return None
 
+    def _problem_of_age(self, name: str, data: bytes) -> tuple[str, str] | None:
+        path = self._cwd / self._stored(name.rstrip("/"))
+        is_other = self.collected and path.is_file() and not self.collected.has(path) and self.returned.has(path)
+        if is_other and path.lstat().st_ctime > self._detached_at and path.read_bytes() != data:
+            return "was written by another call after the map was detached", "Move that file away, or collect in another folder."
+        return None
+
     def _problem_of_deletion(self, name: str, deleted: Set[Path], base: object, since: float) -> tuple[str, str] | None:
         """A call may delete what it may replace, and a folder that is then empty."""
         path = self._cwd / self._stored(name)
@@ -200,7 +213,8 @@ class Outputs:
             return None
         if name in (self._patterns or ()):
             return None if present == base else ("was deleted without the present content of your file", "Delete it in the program.")
-        return "was deleted, but is a file of yours", f"Delete it in the program, or name it exactly: outputs=[{json.dumps(name)}]."
+        patterns = json.dumps([name, *(self._patterns or ["**"])])
+        return "was deleted, but is a file of yours", f"Delete it in the program, or name it exactly: outputs={patterns}."
 
     def _problem_of_mode(self, name: str, mode: int) -> tuple[str, str] | None:
         path = self._cwd / self._stored(name)
@@ -212,12 +226,12 @@ class Outputs:
         )
 
     def _problem_of_link(
-        self, name: str, target: str, files: Mapping[str, bytes], sent: Set[Path], device: str | None
+        self, name: str, target: str, files: Mapping[str, bytes], sent: Set[Path], device: str | None, is_free: bool
     ) -> tuple[str, str] | None:
         """An untrusted device may link only to what it has had or written. Another file would later be sent under the link's name."""
         path = self._cwd / self._stored(name)
         is_same = path.is_symlink() and os.readlink(path) == target
-        if os.path.lexists(path) and not (is_same or self.returned.has(path) or name in (self._patterns or ())):
+        if os.path.lexists(path) and not (is_same or is_free or self.returned.has(path) or name in (self._patterns or ())):
             return _replaces(name)
         place = Path(os.path.normpath(path.parent / target))
         # After a link, `..` would lead elsewhere than it seems to.
@@ -242,6 +256,10 @@ class Outputs:
         path, quoted = self._cwd / self._stored(name), json.dumps(name)
         present = digest_of(path) if path.exists() else None
         is_returned = self.returned.has(path) and not path.is_symlink()
+        if present and base and base in [stamp_of(version) for _, version in scan(str(path.resolve()))]:
+            base = present
+        if self.collected and path not in self.written and self.collected.has(path):
+            return None  # The map is collected again.
         if not is_update and present in (None, hashlib.sha256(data).digest()):
             return None if not present or _has_details(path, *details) or is_returned or name in (self._patterns or ()) else _replaces(name)
         if present and present != base and path in self.written and (self.written[path] >= since or is_update):
@@ -254,7 +272,7 @@ class Outputs:
             return None
         if present and name not in (self._patterns or ()):
             return _replaces(name)
-        if present != base:
+        if present != (base or None):
             fix = f"Remove that file, or send it with files=[{quoted}] and leave it unchanged while the call runs."
             return "was written without the present content of your file", fix
         return None
@@ -286,9 +304,7 @@ class Outputs:
         finally:
             if temporary != target:
                 temporary.unlink(missing_ok=True)
-        self.written[path] = time.time()
-        if is_returned:
-            self.returned.add(path, hashlib.sha256(data).digest())
+        self._note_written(path, hashlib.sha256(data).digest() if is_returned else None)
 
     def _write_link(self, name: str, target: bytes) -> None:
         path = self._cwd / self._stored(name)
@@ -299,9 +315,34 @@ class Outputs:
             replace(temporary, path)
         finally:
             temporary.unlink(missing_ok=True)
+        self._note_written(path, link_digest(target) if is_returned else None)
+
+    def _note_written(self, path: Path, digest: bytes | None) -> None:
         self.written[path] = time.time()
-        if is_returned:
-            self.returned.add(path, link_digest(target))
+        for files in (self.returned, self.collected):
+            if files and digest:
+                files.add(path, digest)
+
+
+@contextlib.contextmanager
+def _deleting(paths: Set[Path]) -> Iterator[None]:
+    """Frees their names at once, but restores them if a write fails."""
+    moved = {}
+    try:
+        for path in paths:
+            if path.parent not in paths and os.path.lexists(path):
+                moved[path] = path.rename(path.with_name(f".corpgrid-{uuid.uuid4().hex}"))
+        yield
+    except BaseException:
+        for path, place in moved.items():
+            with contextlib.suppress(OSError):
+                place.rename(path)
+        raise
+    for place in moved.values():
+        if _is_folder(place):
+            shutil.rmtree(place)
+        else:
+            place.unlink()
 
 
 def _is_folder(path: Path) -> bool:

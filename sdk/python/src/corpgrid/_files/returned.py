@@ -27,8 +27,13 @@ def link_digest(target: bytes) -> bytes:
 
 
 class ReturnedFiles:
-    def __init__(self, project: Path) -> None:
+    def __init__(self, project: Path, job: str = "") -> None:
+        """With `job`, it has only the files of that detached map."""
         self._project = project
+        self._job = job
+
+    def _key(self, path: Path) -> bytes:
+        return _key_of(path.relative_to(self._project) / self._job)
 
     @functools.cached_property
     def _lists(self) -> list[Path]:
@@ -44,16 +49,16 @@ class ReturnedFiles:
 
     def has(self, path: Path) -> bool:
         with contextlib.suppress(OSError, ValueError):
-            known = self._digests.get(_key_of(path.relative_to(self._project)))
+            known = self._digests.get(self._key(path))
             return known is not None and _digest_of(path).startswith(known)
         return False
 
     def had(self, path: Path) -> bool:
         """Also if the file was edited since."""
-        return _key_of(path.relative_to(self._project)) in self._digests
+        return path.is_relative_to(self._project) and self._key(path) in self._digests
 
     def add(self, path: Path, digest: bytes) -> None:
-        if self._digests.get(key := _key_of(path.relative_to(self._project))) != digest[:16]:
+        if self._digests.get(key := self._key(path)) != digest[:16]:
             self._digests[key] = digest[:16]
             # Without the entry, a later run only refuses to replace the file.
             with contextlib.suppress(OSError, RuntimeError):

@@ -18,6 +18,8 @@ class Deletions:
         """The files that the client has sent or received, and those that the top and imports make again."""
         self.ctimes: dict[str, int] = {}
         """Of the outputs that count as sent. No older file can be a copy of one."""
+        self.digests: dict[str, bytes] = {}
+        """By name. Of the sent files, before a call wrote to them."""
         self.targets: set[str] = set()
         """The paths that Python code has written or renamed to since the last scan, also in places that no scan covers."""
         self.may_be_of_startup = False
@@ -28,6 +30,7 @@ class Deletions:
         """After a restart, because the files of the earlier process stay."""
         self.expendable |= earlier.expendable
         self.ctimes = earlier.ctimes
+        self.digests = earlier.digests
         self.is_resumed = True
 
     def scan(self) -> dict[str, Version]:
@@ -40,9 +43,7 @@ class Deletions:
         self.expendable.update(own)
         return own
 
-    def refusal_of(
-        self, deleted: list[str], replaced: list[str], outputs: set[str], known: Mapping[str, Version], digests: Mapping[str, bytes]
-    ) -> OutputError | None:
+    def refusal_of(self, deleted: list[str], replaced: list[str], outputs: set[str], known: Mapping[str, Version]) -> OutputError | None:
         """A file that stays here may hold, in any format, the content of an older one that was deleted.
 
         Second runs replace files and write caches, so only an exact copy counts for a replaced file.
@@ -60,11 +61,11 @@ class Deletions:
                 status = os.lstat(path)
                 is_newer = oldest and path in scanned and max(status.st_ctime_ns, status.st_mtime_ns) >= self.ctimes.get(oldest, 0)
                 alike = (each for each in lost + replaced if known[each][1] == version[1])
-                copied = (each for each in alike if version == known[each] or self._is_copy(path, each, digests.get(name_of(each))))
+                copied = (each for each in alike if version == known[each] or self._is_copy(path, each))
                 if source := oldest if is_newer else next(copied, None):
                     action = f"{'deleted' if source in lost else 'replaced'} {name_of(source)}"
                     message = f"The call has {action}, but {name_of(path)} would stay on its worker, and may be the only copy."
-                    fix = "Remove that file in the call, or write it to a path that arrives. Or leave the deletion to the program."
+                    fix = "Let that file arrive, as by adding it to outputs, or remove it if it is not needed. Or delete in the program."
                     return OutputError("OUTPUT_REFUSED", message, fix=fix)
         return None
 
@@ -74,8 +75,9 @@ class Deletions:
         starts = tuple(os.path.join(folder, "") for folder in self._places.transient)
         return dict(each for path in found if path.startswith(starts) for each in scan(path))
 
-    def _is_copy(self, path: str, source: str, digest: bytes | None) -> bool:
-        return os.lstat(path).st_ctime_ns > self.ctimes.get(source, 0) and digest_of(path) == digest
+    def _is_copy(self, path: str, source: str) -> bool:
+        is_newer = os.lstat(path).st_ctime_ns > self.ctimes.get(source, 0)
+        return is_newer and digest_of(path) == self.digests.get(self._places.name_of(source))
 
     def _left_behind(self, files: Iterable[tuple[str, Version]], outputs: set[str]) -> Iterator[tuple[str, Version]]:
         """The data that calls and the initializer have written, and that does not arrive."""

@@ -23,7 +23,7 @@ from .encode import OversizeError
 from .messages import CONTINUED, DELETED, Layout, Search, Update
 from .patterns import literal_start, matches
 from .places import Places
-from .scan import FOLDER, Version, digest_of, exists_unrecorded, mode_of, mount_points, scan
+from .scan import FOLDER, Version, digest_of, exists_unrecorded, mode_of, mount_points, scan, stamp_of
 from .searches import STANDARD, Searches
 from .system import STAND_IN_MODE, descriptors_of, make_stand_in, remove_unless_open
 from .withheld import is_own_caller
@@ -116,14 +116,17 @@ class WorkFolder:
         self.discard_writes()
         sys.addaudithook(self._note_open)
 
-    def discard_writes(self) -> None:
+    def discard_writes(self, is_of_top: bool = False) -> None:
         """At the start of a process, and after the top of the script: the client has its own version of what that has written."""
         os.chdir(self._cwd)
         self._flush()
         self._end_import()
         self.deletions.may_be_of_startup = background.is_awaited()
         before, self._known = self._known, self._scan_all()
-        self._discard([path for path, version in self._known.items() if before.get(path) != version])
+        self._discard(changed := [path for path, version in self._known.items() if before.get(path) != version])
+        for path in changed if is_of_top else ():
+            self.deletions.expendable[path] = self._known[path]
+            self.deletions.digests.pop(self._places.name_of(path), None)
         self._continued = {path: self._known[path][1] for path in descriptors_of(self.written & self._known.keys(), only_writing=True)}
         """The files that the top keeps open for writing, as the client does, with the sizes up to which they are delivered."""
         self._exclusive.clear()
@@ -133,11 +136,8 @@ class WorkFolder:
             self.deletions.expendable = self.deletions.scan()
         self._modes = {folder: mode_of(folder) for folder in self._folders_of(self._sent)}
         """Of the sent folders, and zero for one whose mode the call has set."""
-        self._digests: dict[str, bytes] = {}
-        """Of the sent files, before a call wrote to them."""
-        self._digests.update(
-            {name: digest_of(name) for name in self.patterns or () if os.path.normpath(f"{self._cwd}/{name}") in self._sent}
-        )
+        named = [name for name in self.patterns or () if os.path.normpath(f"{self._cwd}/{name}") in self._sent]
+        self.deletions.digests.update((name, digest_of(name)) for name in named)
         self._keeps_content.clear()
         self.written.clear()
 
@@ -151,13 +151,11 @@ class WorkFolder:
 
     @contextlib.contextmanager
     def running_top(self) -> Iterator[None]:
-        before = self._known
         self._is_loading = True
         try:
             yield
         finally:
-            self.discard_writes()
-            self.deletions.expendable.update(self._known.items() - before.items())
+            self.discard_writes(is_of_top=True)
             self._is_loading = False
 
     @contextlib.contextmanager
@@ -240,7 +238,7 @@ class WorkFolder:
                 shutil.copyfile(files[content], path)
                 os.chmod(path, stat.S_IMODE(mode))
                 os.utime(path, ns=(modified, modified))
-                self._digests[name] = digest_of(path)
+                self.deletions.digests[name] = digest_of(path)
                 for descriptor in descriptors_of({path} & self._continued.keys(), only_writing=True).values():
                     self._continued[path] = os.lseek(descriptor, 0, os.SEEK_END)
             elif not stat.S_ISDIR(mode):
@@ -271,7 +269,7 @@ class WorkFolder:
                     and os.path.abspath(args[0]) not in self.searches.checked
                 ):
                     self._exclusive.append(glob.escape(self._places.name_of(os.fsdecode(args[0]))))
-                if event == "os.chmod" and is_own_caller("os", "pathlib", "corpgrid") and os.path.isdir(args[0]):
+                if event == "os.chmod" and is_own_caller("os", "pathlib", "corpgrid") and stat.S_ISDIR(mode_of(args[0])):
                     self._modes[os.path.abspath(os.fsdecode(args[0]))] = 0
                 if event in _CHANGES and event != "os.chmod":
                     self._has_removed |= (path := os.path.abspath(os.fsdecode(args[0]))) in self._sent or path in self._modes
@@ -300,8 +298,8 @@ class WorkFolder:
                 if args[2] & _WRITES:
                     self._note_write(given)
                     self._appended.update([path] if args[2] & os.O_APPEND and not args[2] & os.O_RDWR else [])
-                    if keeps and path in self._sent and (name := self._places.name_of(path)) not in self._digests:
-                        self._digests[name] = digest_of(path)
+                    if keeps and path in self._sent and (name := self._places.name_of(path)) not in self.deletions.digests:
+                        self.deletions.digests[name] = digest_of(path)
                 # A traceback looks for the client's source files.
                 is_source = path.endswith(".py") and not self._places.is_inside(path)
                 if keeps and path not in self._known and not is_source and not os.access(path, os.F_OK):
@@ -375,7 +373,7 @@ class WorkFolder:
         scanned = "" if self.patterns is None else tuple(starts)
         gone = self._gone(now, scanned) if is_whole else []
         replaced = [path for path in found & self._sent if self._may_have_copied(path)]
-        refusal = self.deletions.refusal_of([*filter(self._is_delivered_deletion, gone)], replaced, found, self._known, self._digests)
+        refusal = self.deletions.refusal_of([*filter(self._is_delivered_deletion, gone)], replaced, found, self._known)
         deleted = self._take_deleted(gone) if is_whole else {}
         folders = {path for path in changed if path.endswith(os.sep) and self._is_output_folder(path)}
         details = self._details_of({path: changed[path] for path in found | folders})
@@ -383,8 +381,8 @@ class WorkFolder:
         if background.has_started:
             made = self._folders_of(changed) - self._modes.keys() - self.written
             self._exclusive += [glob.escape(self._places.name_of(path)) for path in made]
+        updated = {self._places.name_of(path): stamp_of(self._known.get(path)) for path in found if self._keeps_content.get(path)}
         self._known.update(changed)
-        updated = [self._places.name_of(path) for path in found if self._keeps_content.get(path)]
         is_small = sum(changed[path][1] - self._continued.get(path, 0) for path in found) <= limit
         contents = {self._places.name_of(path): self._content_of(path) for path in sorted(found) if is_small}
         kept = next(filter(None, map(paths.worker_path_in, contents.values())), None)
@@ -406,15 +404,26 @@ class WorkFolder:
             refusal.files = contents
             raise refusal
         self.deletions.expendable.update((path, changed[path]) for path in found - removed)
-        bases = deleted | {name: digest for name, digest in self._digests.items() if name in contents}
-        self._digests.update((name, hashlib.sha256(contents[name]).digest()) for name in map(self._places.name_of, found - removed))
+        bases = deleted | updated | {name: digest for name, digest in self.deletions.digests.items() if name in contents}
+        self.deletions.digests.update(
+            (name, hashlib.sha256(contents[name]).digest()) for name in map(self._places.name_of, found - removed)
+        )
         contents |= dict.fromkeys([*deleted, *modes, *(f"{self._places.name_of(path)}/" for path in folders)], b"")
         return contents, bases, [*updated, *modes], details | modes | dict.fromkeys(deleted, (DELETED, 0))
 
     def _gone(self, found: Iterable[str] = (), starts: str | tuple[str, ...] = "") -> list[str]:
-        """The sent files and folders that no longer exist. Those that a scan has `found` need no check."""
-        missing = self._sent.difference(found).union(folder + os.sep for folder in self._modes)
-        return [path for path in missing if path.startswith(starts) and not mode_of(path)]
+        """The sent files and folders that no longer exist as such. Those that a scan has `found` need no check."""
+        folders: set[str] = set()
+        for path, mode in sorted(self._modes.items()):
+            if os.path.join(os.path.dirname(path), "") in folders or not (stat.S_ISLNK(mode) or stat.S_ISDIR(mode_of(path))):
+                folders.add(path + os.sep)
+
+        def is_gone(path: str) -> bool:
+            mode = mode_of(path.removesuffix(os.sep))
+            # A link in place of a folder may lead to a file of the same name.
+            return not mode or stat.S_ISDIR(mode) != path.endswith(os.sep) or os.path.join(os.path.dirname(path), "") in folders
+
+        return [path for path in folders.union(filter(is_gone, self._sent.difference(found))) if path.startswith(starts)]
 
     def _is_delivered_deletion(self, path: str) -> bool:
         name = self._places.name_of(path)
@@ -428,7 +437,7 @@ class WorkFolder:
         for path in gone:
             name = self._places.name_of(path)
             if self._is_delivered_deletion(path):
-                deleted[f"{name}/" if path.endswith(os.sep) else name] = self._digests.get(name, b"")
+                deleted[f"{name}/" if path.endswith(os.sep) else name] = self.deletions.digests.get(name, b"")
             elif self.patterns is None and not self._places.is_cache(path):
                 self._strays.append(name)
             self._forget(path.removesuffix(os.sep), name)
@@ -446,7 +455,7 @@ class WorkFolder:
         for known in (self._known, self._modes, self.deletions.ctimes):
             known.pop(path, None)
         self._known.pop(path + os.sep, None)
-        self._digests.pop(name, None)
+        self.deletions.digests.pop(name, None)
         self._sent -= {path, path + os.sep}
 
     def _is_in_sent_folder(self, path: str) -> bool:

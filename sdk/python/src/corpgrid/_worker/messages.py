@@ -235,6 +235,8 @@ class Setup(NamedTuple):
     """The modules that only the client has, each with the reason."""
 
 
+COMMANDS = ".commands"
+"""The folder beside the copied packages that has their commands."""
 STUB_MARK = ".stub-imported"
 STUB = f"""import os, signal
 open(__path__[0] + "/../{STUB_MARK}", "x").close()

@@ -10,6 +10,8 @@ import sys
 from collections.abc import Iterator
 from pathlib import Path
 
+from .messages import COMMANDS
+from .scan import exists_unrecorded, scan
 from .startup import sitecustomize
 
 _START = """import site, sys, _corpgrid_notes
@@ -66,9 +68,14 @@ def use_own_python(top: str, notes: str) -> None:
         with contextlib.suppress(FileExistsError):
             link.symlink_to(target)
     sys.executable = str(folder / "bin" / python.name)
-    for script in _python_commands(python) if commands else ():
+    copied = [Path(path) for path, _ in scan(str(folder.with_name(COMMANDS)))]
+    scripts = [each for each in copied if not exists_unrecorded(str(python.with_name(each.name)))]
+    scripts += _python_commands(python) if commands else []
+    for script in scripts:
+        with script.open("rb") as file:
+            line = [sys.executable, str(script)] if re.match(rb"#!.*(\n'''exec' .*)?python", file.read(1024)) else [str(script)]
         command = folder / "commands" / script.name
-        command.write_text(_COMMAND.format(line=shlex.join([sys.executable, str(script)]), script=str(script)), encoding="utf-8")
+        command.write_text(_COMMAND.format(line=shlex.join(line), script=str(script)), encoding="utf-8")
         command.chmod(0o755)
-    if commands:
+    if commands or scripts:
         os.environ["PATH"] = f"{folder / 'commands'}{os.pathsep}{os.environ.get('PATH', os.defpath)}"

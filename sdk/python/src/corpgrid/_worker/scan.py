@@ -3,6 +3,7 @@
 import contextlib
 import hashlib
 import os
+import stat
 import struct
 import sys
 from collections.abc import Iterator
@@ -37,6 +38,11 @@ def digest_of(path: str | os.PathLike[str]) -> bytes:
         while block := file.read(2**20):
             digest.update(block)
     return digest.digest()
+
+
+def stamp_of(version: Version | None) -> bytes:
+    """Stands for the hash of a sent file that was replaced before the worker could read it."""
+    return b"%d %d" % version[:2] if version and version[2] & stat.S_IRUSR else b""
 
 
 def _version_of(entry: os.DirEntry[str], path: str) -> Version:
