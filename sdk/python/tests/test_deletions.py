@@ -486,3 +486,23 @@ def test_a_detached_maps_miss_is_not_forgotten_when_the_file_is_written_again(de
     collect = detach(os.path.exists, ["settings"])
     write({"settings": "text"})
     assert "found no settings" in str(collect()[0])
+
+
+@pytest.mark.parametrize("workers", [1, 2])
+def test_a_cleared_joblib_cache_gives_no_stale_result(tmp_path: Path, workers: int) -> None:
+    script = f"""
+        import joblib, shutil
+        memory = joblib.Memory(".cache/results", verbose=0)
+        @memory.cache
+        def draw():
+            return os.urandom(8)
+        def work(_):
+            return draw()
+        if __name__ == "__main__":
+            with grid({workers}) as pool:
+                for clear in (lambda: memory.clear(False), lambda: draw.clear(False), lambda: shutil.rmtree(".cache/results")):
+                    before = {{pool.submit(work, 0).result() for _ in range(4)}}
+                    clear()
+                    print(len(before) <= {workers}, before.isdisjoint(pool.submit(work, 0).result() for _ in range(4)))
+    """
+    assert run_script(tmp_path, script) == ["True True"] * 3

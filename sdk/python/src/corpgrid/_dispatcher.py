@@ -530,6 +530,8 @@ class Dispatcher:
                 records = [record._replace(has_history=False) for record in records]
             endings = [self._ending(record, device, kept) for record in records]
             misses = job.missed.check(result, records, batch[0].sent_at) if records else []
+            if job.missed.caches and self._session is not None:
+                self._session.watch_caches(job.missed.caches)
             if job.missed.needs_new_workers and job is self._job:
                 self._is_outdated = True
             # Each repetition for a file has more files, so they end.

@@ -15,6 +15,7 @@ from ._connection import Connection
 from ._environment import describe
 from ._errors import RUN_MAIN_FIX, NotReproducibleError, StartError
 from ._file_set import upload_file_set, upload_times
+from ._files.caches import Caches
 from ._files.inputs import Inputs
 from ._files.outputs import Outputs
 from ._files.project import InodeVersion, current_version, is_same_file
@@ -44,6 +45,7 @@ class Session:
         self._started_at = time.time_ns()
         self.packer = Packer(lambda name, data: upload_file_set(connection, {name: data}, is_named_by_hash=True))
         self.outputs = Outputs(connection, options)
+        self._caches = Caches(options.cwd)
         self.packer.top = top
         self.inputs = Inputs(options.cwd, options.files, options.outputs)
         job = options.job or {}
@@ -209,7 +211,12 @@ class Session:
             recreated = {path for path in changed if earlier.get(path) and path.is_dir()}
             if recreated:
                 recreated -= {each for path, version in self._versions.items() if version and path not in changed for each in path.parents}
-            return upload_updates(self.connection, self.inputs, changed, edited, named, recreated - {self._options.cwd})
+            cleared = self._caches.take_cleared()
+            return upload_updates(self.connection, self.inputs, changed | cleared, edited, named, cleared | recreated - {self._options.cwd})
+
+    def watch_caches(self, folders: Iterable[Path]) -> None:
+        with self._lock:
+            self._caches.watch(folders)
 
     def _examine_files(self, files: Iterable[Path], is_idle: bool) -> bool:
         self.has_unexamined_files = False
@@ -218,7 +225,7 @@ class Session:
         # A new output of a running call is no reason to replace the workers. A call that misses it is repeated.
         if has_changed := any(is_idle or file in self._versions or file not in self.outputs.written for file in changed):
             self._versions = versions
-        return has_changed
+        return bool(self._caches.take_cleared()) or has_changed
 
     def _take_settings(self) -> tuple[Settings, bool]:
         settings, has_edits = self._changes.settings()

@@ -38,13 +38,14 @@ class _Report(NamedTuple):
     searches: Sequence[Search] = ()
     strays: Sequence[str] = ()
     discarded: Mapping[str, bytes] = {}
+    caches: Sequence[str] = ()
 
 
 def _report_of(record: Record) -> _Report:
     with contextlib.suppress(TypeError, ValueError):
         report = _Report(*decode(record.report)) if record.report else _Report()
         report = report._replace(searches=[Search(*each) for each in report.searches])
-        texts = [*(each.pattern for each in report.searches), *report.strays, *report.discarded]
+        texts = [*(each.pattern for each in report.searches), *report.strays, *report.discarded, *report.caches]
         has_counts = all(type(each.matches) in (int, type(None)) for each in report.searches)
         if all(type(text) is str for text in texts) and has_counts and type(report.discarded) is dict:
             return report
@@ -81,6 +82,8 @@ class MissedFiles:
         self._spoiled: dict[object, GridError] = {}
         """By device. A worker that has gone on without a file may have kept a wrong value for its later calls."""
         self._records: tuple[int, Any] | None = None
+        self.caches: set[Path] = set()
+        """Those that the last shard has filled."""
         self.needs_new_workers = False
         self._has_failed = False
 
@@ -91,6 +94,7 @@ class MissedFiles:
     def check(self, result: Mapping[str, Any], records: Sequence[Record], sent_at: float) -> list[GridError | None]:
         """For each call of a shard: `REPEAT`, the error that replaces its result, or None."""
         device = result.get("device")
+        self.caches.clear()
         if not any(record.report for record in records):
             return [self._spoiled.get(device)] * len(records)
         try:
@@ -98,6 +102,7 @@ class MissedFiles:
         except ResultError as error:
             return [error] * len(records)
         discarded = {self._path_of(name): digest for report in reports for name, digest in report.discarded.items()}
+        self.caches.update(self._path_of(name) for report in reports for name in report.caches)
         self._explained.update(discarded)
         self._searched.clear()
         searched, recorded = [[*self._searched_for(report, sent_at)] for report in reports], self._recorded(result, sent_at)

@@ -107,6 +107,7 @@ class WorkFolder:
         """The open files that may be outputs."""
         self._strays: list[str] = []
         self._discarded: dict[str, bytes] = {}
+        self._caches: set[str] = set()
         self._has_removed = False
         """Whether Python code has removed or renamed a sent path since the last whole scan."""
         self._is_updating = self._is_loading = False
@@ -181,8 +182,8 @@ class WorkFolder:
             self._known.update(own := self.deletions.note_import(before))
             self._discard([*own])
             self._private -= own.keys()
-        for path in () if self.deletions.may_be_of_startup else self._gone():
-            self._forget(path.removesuffix(os.sep), self._places.name_of(path))
+        if not self.deletions.may_be_of_startup:
+            self._forget_gone()
         self.deletions.may_be_of_startup |= is_running
 
     def _discard(self, files: list[str]) -> None:
@@ -224,6 +225,7 @@ class WorkFolder:
             if os.path.isdir(path) and not os.path.islink(path):
                 if not stat.S_ISDIR(mode):
                     shutil.rmtree(path)
+                    self._forget_gone(path + os.sep)
             elif os.path.lexists(path) and not stays:
                 os.remove(path)
                 self._continued.pop(path, None)
@@ -331,6 +333,9 @@ class WorkFolder:
     def _note_write(self, given: str, is_new: bool = True) -> None:
         if not (path := os.path.abspath(given)).startswith(self._places.own) and "__pycache__" not in path:
             self.written.add(path)
+            if os.path.basename(path) == "output.pkl" and self._places.is_cache(path):
+                for folders in (self._caches, self._places.memories):
+                    folders.add(os.path.dirname(os.path.dirname(path)))
             if is_new and not os.access(os.path.dirname(path), os.F_OK):
                 self.searches.note_path(os.path.dirname(os.path.normpath(given)))
 
@@ -423,7 +428,7 @@ class WorkFolder:
             # A link in place of a folder may lead to a file of the same name.
             return not mode or stat.S_ISDIR(mode) != path.endswith(os.sep) or os.path.join(os.path.dirname(path), "") in folders
 
-        return [path for path in folders.union(filter(is_gone, self._sent.difference(found))) if path.startswith(starts)]
+        return [path for path in self._sent.difference(found) | folders if path.startswith(starts) and (path in folders or is_gone(path))]
 
     def _is_delivered_deletion(self, path: str) -> bool:
         name = self._places.name_of(path)
@@ -449,6 +454,10 @@ class WorkFolder:
         """The earlier content of a replaced file."""
         is_used = self._keeps_content.get(path, True) and path not in self._appended
         return path in self._known and (is_used or self._has_removed or background.has_started)
+
+    def _forget_gone(self, start: str = "") -> None:
+        for path in self._gone(starts=start):
+            self._forget(path.removesuffix(os.sep), self._places.name_of(path))
 
     def _forget(self, path: str, name: str) -> None:
         """A stand-in stays known, because a call may have moved it."""
@@ -517,11 +526,12 @@ class WorkFolder:
         exclusive, self._exclusive, background.has_started = self._exclusive, [], False
         return [Search(each, 0) for each in exclusive if not os.path.isabs(each)]
 
-    def take_changes(self) -> tuple[list[str], dict[str, bytes]]:
-        """Those that cannot be returned, and those that are discarded."""
+    def take_changes(self) -> tuple[list[str], dict[str, bytes], list[str]]:
+        """Those that cannot be returned, those that are discarded, and those of caches."""
         strays, self._strays = self._strays[:_MAX_STRAYS], []
         discarded, self._discarded = self._discarded, {}
-        return strays, {self._places.name_of(path): digest for path, digest in discarded.items()}
+        caches, self._caches = [*map(self._places.name_of, self._caches)], set()
+        return strays, {self._places.name_of(path): digest for path, digest in discarded.items()}, caches
 
     def _scan_all(self) -> dict[str, Version]:
         """Without the hidden entries of the home, where libraries keep their caches."""

@@ -272,8 +272,9 @@ class Outcome(enum.IntEnum):
     """The payload encodes the name of the file with the result, and the names of the classes in it."""
     TOP_RAISED = 12
     REPORT = 13
-    """It follows a call that may have used files. The payload encodes each `Search`, its changes that cannot be returned, and the
-    files that imports or the top of the script have written, each with its hash if they first checked for it."""
+    """It follows a call that may have used files. The payload encodes each `Search`, its changes that cannot be returned, the
+    files that imports or the top of the script have written, each with its hash if they first checked for it, and the folders of the
+    functions whose results `joblib.Memory` has stored."""
     PRINTED = 14
     """The payload encodes what the preceding call has printed beyond the size of the log, as pairs of a descriptor and bytes."""
     REPLACED = 15

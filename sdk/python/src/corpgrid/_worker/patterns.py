@@ -25,11 +25,11 @@ def is_cache(folder: str, name: str) -> bool:
     """Whether a path below the folder holds what a tool makes again if it is missing. `name` has slashes."""
     parts = name.split("/")
     folders = (os.path.join(folder, *parts[:length]) for length in range(1, len(parts) + 1) if parts[length - 1] != "..")
-    is_known = TOOL_CACHE.search(name) or (parts[-1] == ".gitignore" and _is_of_joblib(os.path.join(folder, name)))
+    is_known = TOOL_CACHE.search(name) or (parts[-1] == ".gitignore" and is_of_joblib(os.path.join(folder, name)))
     return bool(is_known) or any(os.access(os.path.join(each, mark), os.F_OK) for each in folders for mark in _CACHE_MARKS)
 
 
-def _is_of_joblib(file: str) -> bool:
+def is_of_joblib(file: str) -> bool:
     """`joblib.Memory` writes a .gitignore above its cache."""
     return (
         os.path.isfile(file) and bool(os.stat(file).st_mode & stat.S_IRUSR) and Path(file).read_bytes().startswith(b"# Created by joblib")

@@ -27,6 +27,8 @@ class Places:
         scratch = {tempfile.gettempdir(), *(os.environ[name] for name in ("HOME", "TEMP") if name in os.environ)}
         self.transient = {*self.folders, *map(os.path.realpath, scratch), *(["/dev/shm"] if "/tmp" in scratch else [])}
         """The folders that end with the worker."""
+        self.memories: set[str] = set()
+        """The folders of the functions that `joblib.Memory` has cached. It does not mark a cleared one again."""
         self.home = _own_home()
         self.own = sys.prefix, os.path.join(top, ".packages"), tempfile.gettempdir() if self.home else sys.prefix, "/proc/", "/dev/"
 
@@ -40,6 +42,8 @@ class Places:
         return os.path.dirname(path) == paths.temporary if path.startswith(self.own) else not self.is_cache(path)
 
     def is_cache(self, path: str) -> bool:
+        if os.path.dirname(os.path.dirname(path)) in self.memories:
+            return True
         folder = next(each for each in (self.cwd, *self.folders, self.home or "/", "/") if path.startswith(os.path.join(each, "")))
         return (is_cache if self.is_inside(path) else is_home_cache)(folder, os.path.relpath(path, folder).replace(os.sep, "/"))
 
