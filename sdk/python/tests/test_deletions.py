@@ -1,6 +1,8 @@
 """A call's deletion arrives only if it loses nothing that a pool would keep."""
 
+import contextlib
 import ctypes
+import glob
 import gzip
 import importlib
 import os
@@ -459,7 +461,7 @@ def detach(grid: LocalGrid, monkeypatch: pytest.MonkeyPatch) -> Callable[..., Ca
         earlier = set(grid._jobs)
         monkeypatch.setattr("corpgrid._detached._find", find)
         monkeypatch.setattr(OpenJob, "detach", OpenJob.close)
-        with corpgrid.Executor(1, **options) as executor:
+        with corpgrid.Executor(1, **options) as executor, contextlib.suppress(corpgrid.NotReproducibleError):
             list(executor.map(function, arguments, detach="map"))
         return collect
 
@@ -506,3 +508,13 @@ def test_a_cleared_joblib_cache_gives_no_stale_result(tmp_path: Path, workers: i
                     print(len(before) <= {workers}, before.isdisjoint(pool.submit(work, 0).result() for _ in range(4)))
     """
     assert run_script(tmp_path, script) == ["True True"] * 3
+
+
+def test_collecting_in_another_folder_hides_no_miss(
+    detach: Callable[..., Any], monkeypatch: pytest.MonkeyPatch, tmp_path_factory: pytest.TempPathFactory
+) -> None:
+    write({"data/a.csv": "text"})
+    collect = detach(lambda pattern: glob.glob(pattern), ["other/*.csv", "data/*.csv"])
+    monkeypatch.chdir(tmp_path_factory.mktemp("elsewhere"))
+    correct, missed = collect()
+    assert (correct, "found no data" in str(missed)) == ([], True)

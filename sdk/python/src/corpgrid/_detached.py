@@ -4,11 +4,13 @@ The job has the map's name. Its variable `_MARK` says how the calls are divided 
 """
 
 import hashlib
+import itertools
 import json
 import math
+import os
 from collections.abc import Callable, Iterator, Mapping
 from typing import Any
-from urllib.parse import quote
+from urllib.parse import quote, unquote
 
 from ._batches import Call, shard_of
 from ._connection import Connection
@@ -25,6 +27,9 @@ from ._outcomes import ONE_WORKER_FIX, Record, ending_of, read_records, show_pri
 from ._worker.messages import Outcome, Turn
 
 _MARK = "DETACHED_CALLS"
+_UNSENT = "DETACHED_UNSENT"
+"""The files of the project that the calls lack, so that a program in another folder can tell their misses."""
+_MAX_UNSENT_CHARACTERS = 16_000
 _FORMAT = 1
 """Of the outputs, which a later release may have to read."""
 _MAX_SHARDS = 10_000
@@ -49,7 +54,16 @@ def _find(connection: Connection, name: str) -> tuple[dict[str, Any], dict[str, 
     return None
 
 
-def start(connection: Connection, spec: Mapping[str, Any], name: str, calls: list[Call], is_single: bool) -> None:
+def _unsent_names(origin: Origin) -> str:
+    """The folders take turns, so that a large one does not fill the list."""
+    folders = sorted({origin.project, *(each for each in origin.sent if origin.project in each.parents and each.is_dir())})
+    listings = [[each for each in folder.glob("[!.]*") if each not in origin.sent] for folder in folders]
+    names = (each.relative_to(origin.project).as_posix() for turn in itertools.zip_longest(*listings) for each in turn if each)
+    text = "".join(f"{quote(os.fsencode(name))} " for name in itertools.islice(names, _MAX_UNSENT_CHARACTERS))
+    return text[:_MAX_UNSENT_CHARACTERS].rpartition(" ")[0]
+
+
+def start(connection: Connection, spec: Mapping[str, Any], name: str, calls: list[Call], is_single: bool, origin: Origin) -> None:
     """Does nothing if the grid has these calls under this name, so that a script can be run again to get its results."""
     size = max(1, math.ceil(len(calls) / _MAX_SHARDS))
     batches = [calls[at : at + size] for at in range(0, len(calls), size)]
@@ -72,7 +86,8 @@ def start(connection: Connection, spec: Mapping[str, Any], name: str, calls: lis
             raise ConflictError("CONFLICT", f"Other calls are already detached as {name!r}.", path="detach", fix=fix)
     job = OpenJob(connection, lambda _: None)
     try:
-        job.submit({"maxFailures": _ATTEMPTS, **spec, "name": name, "env": {**spec.get("env", {}), _MARK: mark}})
+        env = {**spec.get("env", {}), _MARK: mark, _UNSENT: _unsent_names(origin)}
+        job.submit({"maxFailures": _ATTEMPTS, **spec, "name": name, "env": env})
         for first in range(0, len(shards), _SHARDS_PER_APPEND):
             job.append(first, shards[first : first + _SHARDS_PER_APPEND])
         job.detach()
@@ -117,6 +132,8 @@ class Collection:
         self._sent_at = job["submittedAt"] / 1000
         self._outputs = Outputs(connection, options, job["id"], self._sent_at if is_late else math.inf)
         self._missed = MissedFiles(self._job.get, origin, options, collected=self._outputs.collected)
+        unsent = map(unquote, description["env"].get(_UNSENT, "").split())
+        self._missed.elsewhere = [each for each in unsent if not (options.cwd / each).exists()]
         self._finished: dict[int, Mapping[str, Any]] = {}
 
     def endings(self, check_time: Callable[[], None]) -> Iterator[tuple[Any, BaseException | None]]:

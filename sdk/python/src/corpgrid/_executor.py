@@ -266,7 +266,8 @@ class Executor(concurrent.futures.Executor):
                 call.control = call.control._replace(keeps=False)
                 if futures_of(call):
                     add_results(call, self._dispatcher.session().packer, None)
-            _detached.start(self._dispatcher.session().connection, self._dispatcher.current_spec(), detach, calls, self._options.is_single)
+            spec = self._dispatcher.current_spec()
+            _detached.start(self._dispatcher.session().connection, spec, detach, calls, self._options.is_single, self._dispatcher.origin)
             return self._collect(detach, timeout, return_exceptions=False, is_late=False)
         deadline = None if timeout is None else time.monotonic() + timeout
         pending = self._slots(fn, zip(*iterables, strict=False))
