@@ -355,7 +355,7 @@ def test_allowed_background_work_blocks_no_deletion() -> None:
 
 def test_a_temporary_file_that_vanishes_after_the_scan_fails_no_call() -> None:
     def delete() -> None:
-        deletions = sys.modules["corpgrid._worker.deletions"].Deletions
+        deletions = sys.modules["corpgrid._worker.files.deletions"].Deletions
         scan = deletions.scan
         deletions.scan = lambda self: (scan(self), temporary.unlink())[0]
         (temporary := Path(tempfile.mkdtemp(), "part")).write_text("text")
@@ -367,7 +367,7 @@ def test_a_temporary_file_that_vanishes_after_the_scan_fails_no_call() -> None:
 
 def test_replacing_an_output_does_not_scan_the_home(home: dict[str, str]) -> None:
     def update() -> None:
-        sys.modules["corpgrid._worker.deletions"].Deletions.scan = None
+        sys.modules["corpgrid._worker.files.deletions"].Deletions.scan = None
         Path("a").write_text(Path("a").read_text().upper())
 
     return_file("a")
@@ -518,3 +518,56 @@ def test_collecting_in_another_folder_hides_no_miss(
     monkeypatch.chdir(tmp_path_factory.mktemp("elsewhere"))
     correct, missed = collect()
     assert (correct, "found no data" in str(missed)) == ([], True)
+
+
+@pytest.mark.parametrize("workers", [1, 2])
+@pytest.mark.parametrize("obstacle", ["merged/all", "node_modules/all"])
+def test_a_call_that_is_submitted_again_finds_the_files_that_its_refused_try_has_deleted(workers: int, obstacle: str) -> None:
+    def merge(target: str) -> None:
+        os.makedirs(os.path.dirname(target), exist_ok=True)
+        Path(target).write_text("".join(Path(name).read_text() for name in glob.glob("part*")))
+        for name in glob.glob("part*"):
+            os.remove(name)
+
+    return_file("part")
+    write({"merged/all": "mine"})
+    with corpgrid.Executor(workers, files="part*") as executor:
+        assert type(executor.submit(merge, obstacle).exception()) is corpgrid.OutputError
+        os.remove("merged/all")
+        executor.submit(merge, "merged/all").result()
+    assert contents() == {"merged/all": "result"}
+
+
+def test_the_top_does_not_hide_the_sent_files_that_it_deletes_or_rewrites(tmp_path: Path) -> None:
+    script = """
+        import shutil
+        shutil.rmtree("out", ignore_errors=True)
+        os.makedirs("out")
+        pathlib.Path("table").write_text("header")
+        def read(_):
+            return sum(int(each.read_text()) for each in pathlib.Path("out").iterdir()), pathlib.Path("table").read_text()
+        if __name__ == "__main__":
+            pathlib.Path("table").write_text("header, row")
+            with grid(2, files="table") as pool:
+                list(pool.map(pathlib.Path.write_text, [pathlib.Path("out", name) for name in "123"], "123"))
+                print(*pool.submit(read, 0).result())
+    """
+    assert run_script(tmp_path, script) == ["6 header, row"]
+
+
+def test_one_of_several_workers_appends_to_its_own_file_until_the_program_removes_it() -> None:
+    def append(text: str) -> None:
+        with open("log", "a") as file:
+            file.write(text)
+
+    with corpgrid.Executor(2) as executor:
+        for text in ("abc", "de"):
+            list(executor.map(append, text))
+            assert contents() == {"log": text}
+            os.remove("log")
+
+
+def test_replacing_a_link_keeps_its_target() -> None:
+    write({"first": "mine"})
+    os.symlink("first", "current")
+    assert (run(update_atomically, "current", outputs="current"), contents()) == (None, {"first": "mine", "current": "mine!"})

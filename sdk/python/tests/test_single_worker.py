@@ -109,7 +109,7 @@ def test_a_file_that_the_top_holds_open_follows_the_program(tmp_path: Path) -> N
 @pytest.mark.parametrize("outputs", [None, ["out/**"]])
 def test_short_calls_do_not_each_scan_the_earlier_outputs(monkeypatch: pytest.MonkeyPatch, outputs: list[str] | None) -> None:
     def slow_down_scans() -> None:
-        files, time = sys.modules["corpgrid._worker.files"], sys.modules["time"]
+        files, time = sys.modules["corpgrid._worker.files.folder"], sys.modules["time"]
         scan, scans = files.scan, vars(sys).setdefault("scans", [])
         files.scan = lambda path: scans.extend([path] * (not os.path.basename(path).isdecimal())) or scan(path)
         clock = itertools.count()

@@ -161,7 +161,7 @@ class Collection:
                 value, raised = ending_of(record, self._options, device)
                 show_printed(record, self._console, shard)
                 self._missed.delivered(raised)
-                self._outputs.note_ending(record, raised, miss)
+                self._outputs.note_ending(record, miss)
                 if miss is not None:
                     raised = with_cause(miss, raised)
                 elif record.files:

@@ -607,7 +607,7 @@ class Dispatcher:
         self, call: Call, record: Record, result: Mapping[str, Any], error: BaseException | None, miss: GridError | None
     ) -> BaseException | None:
         assert self._session is not None
-        self._session.outputs.note_ending(record, error, miss)
+        self._session.outputs.note_ending(record, miss)
         if miss is not None:
             return with_cause(miss, error)
         if not record.files:

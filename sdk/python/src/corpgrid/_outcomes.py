@@ -26,11 +26,12 @@ class Record(NamedTuple):
     """The payload of the `Outcome.FILES` that follows it, and likewise the next ones."""
     report: bytes = b""
     printed: bytes = b""
+    dropped: bytes = b""
     has_history: bool = False
     """That of its shard."""
 
 
-_ADDITIONS: dict[int, str] = {Outcome.FILES: "files", Outcome.REPORT: "report", Outcome.PRINTED: "printed"}
+_ADDITIONS: dict[int, str] = {Outcome.FILES: "files", Outcome.REPORT: "report", Outcome.PRINTED: "printed", Outcome.DROPPED: "dropped"}
 ONE_WORKER_FIX = "If calls do not depend on what earlier ones have left in their process, raise max_workers, or set max_tasks_per_child=1."
 FAILED_STARTS = (Outcome.INITIALIZER_RAISED, Outcome.TOP_RAISED)
 

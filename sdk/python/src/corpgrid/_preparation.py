@@ -195,7 +195,8 @@ class Session:
             delivered, self.outputs.versions = self.outputs.versions, {}
             self._versions.update(delivered)
             self.inputs.sent.update(delivered)
-            if not self.has_unexamined_files:
+            undelivered, self.outputs.undelivered = self.outputs.undelivered, set()
+            if not self.has_unexamined_files and not undelivered:
                 return [], []
             self.has_unexamined_files = False
             new = [*self.inputs.add_new(self._versions), *self.inputs.folders()]
@@ -212,7 +213,11 @@ class Session:
             if recreated:
                 recreated -= {each for path, version in self._versions.items() if version and path not in changed for each in path.parents}
             cleared = self._caches.take_cleared()
-            return upload_updates(self.connection, self.inputs, changed | cleared, edited, named, cleared | recreated - {self._options.cwd})
+            changed |= cleared | (undelivered & self._versions.keys())
+            # The worker loses what a refused call has written. A name that the device chose is no reason to send a file.
+            refused = {each for path in undelivered for each in (path, *path.parents) if self._options.cwd in each.parents}
+            removed = cleared | (recreated - {self._options.cwd}) | (refused - self._versions.keys() - self.inputs.sent)
+            return upload_updates(self.connection, self.inputs, changed, edited, named, removed)
 
     def watch_caches(self, folders: Iterable[Path]) -> None:
         with self._lock:
@@ -225,7 +230,14 @@ class Session:
         # A new output of a running call is no reason to replace the workers. A call that misses it is repeated.
         if has_changed := any(is_idle or file in self._versions or file not in self.outputs.written for file in changed):
             self._versions = versions
-        return bool(self._caches.take_cleared()) or has_changed
+        return self._has_outdated_copies() or has_changed
+
+    def _has_outdated_copies(self) -> bool:
+        """Of the files that workers have written themselves."""
+        kept = {} if self._options.is_single else dict(self.outputs.versions)
+        has_changed = any(current_version(path) != version for path, version in kept.items())
+        undelivered, self.outputs.undelivered = self.outputs.undelivered, set()
+        return bool(self._caches.take_cleared() or undelivered or has_changed)
 
     def _take_settings(self) -> tuple[Settings, bool]:
         settings, has_edits = self._changes.settings()

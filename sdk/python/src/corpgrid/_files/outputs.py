@@ -23,7 +23,7 @@ from .._decode import decode, malformed
 from .._errors import GridError, OutputError
 from .._options import Options
 from .._outcomes import Record
-from .._worker.messages import CONTINUED, DELETED, Outcome
+from .._worker.messages import CONTINUED, DELETED, RENEWED
 from .._worker.patterns import literal_start, matches
 from .._worker.rename import replace
 from .._worker.scan import digest_of, scan, stamp_of
@@ -55,9 +55,11 @@ class Outputs:
         self.written: dict[Path, float] = {}
         """When each file of a call was delivered."""
         self.versions: dict[Path, InodeVersion | None] = {}
-        """Of the files and folders that a single worker has delivered, until the session takes them."""
+        """Of the delivered files and folders that their worker keeps, until the session takes them."""
         self.links: set[Path] = set()
         """Those that a single worker keeps. Their versions are their own, and not their targets'."""
+        self.undelivered: set[Path] = set()
+        """The paths that only a worker has changed, until the session takes them. The device chose them."""
         self._failed_at = 0.0
         """When the written files of a call last failed to arrive. They may have the only copy of a file that another call deletes."""
         self._is_single = options.is_single
@@ -66,11 +68,19 @@ class Outputs:
         self._detached_at = detached_at
         self._stored = StoredNames().path_of
 
-    def note_ending(self, record: Record, error: BaseException | None, miss: GridError | None) -> None:
+    def note_ending(self, record: Record, miss: GridError | None) -> None:
         """Of each call, before its files are delivered."""
-        is_dropped = (miss and record.files) or (record.outcome == Outcome.TOO_LARGE and record.payload)
-        if is_dropped or (isinstance(error, OutputError) and error.files):
-            self._failed_at = time.time()
+        if record.dropped or (miss and record.files):
+            self._note_undelivered(record.dropped or record.files)
+
+    def _note_undelivered(self, payload: bytes) -> None:
+        """Takes that of an `Outcome.DROPPED` or an `Outcome.FILES`, which may be malformed."""
+        with contextlib.suppress(GridError, TypeError, ValueError, LookupError, AttributeError):
+            parts = decode(payload)
+            names = parts if type(parts) is dict else {name: parts[3].get(name, (0, 0))[0] != DELETED for name in parts[0]}
+            self.undelivered |= {Path(os.path.normpath(self._cwd / name)) for name in names}
+            if any(names.values()):
+                self._failed_at = time.time()
 
     def deliver(
         self, payload: bytes, result: Mapping[str, Any], raised: BaseException | None, since: float = 0, sent: Set[Path] = frozenset()
@@ -82,8 +92,7 @@ class Outputs:
         try:
             self._receive(payload, result, since, sent)
         except Exception as error:
-            if not isinstance(error, OutputError) or error.files:
-                self._failed_at = time.time()
+            self._note_undelivered(payload)
             if raised is None:
                 return error.with_traceback(None)
             notice(error.message if isinstance(error, GridError) else str(error))
@@ -107,6 +116,8 @@ class Outputs:
         if {*map(type, [*files, *updated, *details])} - {str} or {*map(type, files.values())} - {bytes} or not has_details:
             raise malformed("its list of files is invalid")
         updated, device = set(updated), result.get("device")
+        renewed = {name for name, (mode, _) in details.items() if name in files and mode > 0 and mode & RENEWED}
+        details |= {name: (details[name][0] & ~RENEWED, details[name][1]) for name in renewed}
         links = {name for name, (mode, _) in details.items() if name in files and stat.S_ISLNK(mode & 0xFFFF)}
         written = {name: data for name, data in files.items() if details.get(name, (0, 0))[0] != DELETED}
         deleted = {self._cwd / self._stored(name.rstrip("/")) for name in files.keys() - written}
@@ -139,6 +150,7 @@ class Outputs:
             new += [
                 each for each in folders if (name := each.as_posix()) in (self._patterns or ()) and f"{name}/" in updated & details.keys()
             ]
+            deleted.update(path for name in renewed if (path := self._cwd / self._stored(name)).is_symlink())
             try:
                 with _deleting(deleted):
                     for name, data in written.items():
@@ -156,6 +168,8 @@ class Outputs:
                 whole = (name for name in kept if details.get(name, (0, 0))[0] != CONTINUED)
                 for path in [*folders, *(Path(self._stored(name.rstrip("/"))) for name in whole)] if self._is_single else ():
                     self.versions[self._cwd / path] = current_version(self._cwd / path, self.links)
+                for name in () if self._is_single else updated & written.keys():
+                    self.versions[self._cwd / self._stored(name)] = current_version(self._cwd / self._stored(name))
             except OSError as error:
                 raise _error(f"A file of a call cannot be written: {error}", None, written) from None
         if renamed := [f"{name} as {self._stored(name)}" for name in files if name[-1] != "/" and self._stored(name) != name]:

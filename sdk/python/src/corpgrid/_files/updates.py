@@ -18,14 +18,13 @@ def _may_send(inputs: Inputs, file: Path, size: int) -> bool:
 
 
 def upload_updates(
-    connection: Connection, inputs: Inputs, changed: Set[Path], edited: Set[Path], named: Set[Path], recreated: Set[Path]
+    connection: Connection, inputs: Inputs, changed: Set[Path], edited: Set[Path], named: Set[Path], removed: Set[Path]
 ) -> tuple[list[Update], list[Reference]]:
-    """A file that is not `named` may become a stand-in."""
-    updates: list[Update] = []
+    """A file that is not `named` may become a stand-in. The worker first loses the `removed` paths."""
+    updates = [Update(Path(os.path.relpath(path, inputs.origin.project)).as_posix()) for path in sorted(removed)]
     contents: dict[str, Path] = {}
     for path in sorted(changed):
         name = Path(os.path.relpath(path, inputs.origin.project)).as_posix()
-        updates += [Update(name)] if path in recreated else []
         if not path.exists():
             updates.append(Update(name))
             continue

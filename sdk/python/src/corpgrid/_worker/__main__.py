@@ -14,7 +14,7 @@ from pathlib import Path
 from . import background, script, script_state
 from .absent import AbsentModules
 from .calls import Runner, Shard
-from .files import WorkFolder
+from .files.folder import WorkFolder
 from .messages import CALLS_VARIABLE, INITIALIZER_FILE, RESTART_ITEM, SETUP_FILE, TIMES_FILE, Outcome, Setup
 from .output import Output
 from .own_python import use_own_python

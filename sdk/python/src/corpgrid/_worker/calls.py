@@ -16,7 +16,7 @@ from .._errors import GridError
 from . import background, kept, script, script_state
 from .absent import AbsentModules
 from .encode import OversizeError, encode, named_classes
-from .files import WorkFolder
+from .files.folder import WorkFolder
 from .hints import add_hint
 from .messages import (
     BATCH_BYTES,
@@ -188,10 +188,13 @@ class Runner:
                 outputs = self._folder.take_outputs(max(0, room), scans, payload, shard.turn is not None, is_hurried)
                 self._scan_seconds = self._scan_seconds if is_hurried else time.perf_counter() - start
         except OversizeError:
-            outcome, payload = Outcome.TOO_LARGE, b"files"
+            outcome, payload = Outcome.TOO_LARGE, b""
         except (OSError, GridError) as error:
             outcome, payload = Outcome.RAISED, self._describe(error)
         shard.add(outcome, seconds, payload)
+        if self._folder.dropped:
+            shard.add(Outcome.DROPPED, 0, encode(self._folder.dropped, sys.maxsize))
+            self._folder.dropped = {}
         if outputs and outputs[0]:
             shard.add(Outcome.FILES, 0, encode(outputs, sys.maxsize))
         if any(report := ([*map(tuple, self._folder.take_exclusive() + searches)], *self._folder.take_changes())) or has_waited:

@@ -62,6 +62,8 @@ RECORD = struct.Struct("<BfI")
 """The outcome, the seconds that the call took, and the size of the payload."""
 
 CONTINUED = stat.S_IFIFO
+RENEWED = 1 << 20
+"""A bit of an output's mode: the call has put a new file in place of a sent one, which may be a link on the client."""
 DELETED = stat.S_IFSOCK
 
 BATCH_BYTES = 4 * 2**20
@@ -257,7 +259,6 @@ class Outcome(enum.IntEnum):
     """The payload encodes the description of the part that is not data."""
     NOT_PICKLABLE = 5
     TOO_LARGE = 6
-    """It has a payload if the files of the call were dropped too."""
     GENERATOR = 7
     FILES = 8
     """It belongs to the preceding call. The payload encodes its outputs by name, their earlier hashes, the names of those that
@@ -279,3 +280,5 @@ class Outcome(enum.IntEnum):
     """The payload encodes what the preceding call has printed beyond the size of the log, as pairs of a descriptor and bytes."""
     REPLACED = 15
     """The only record of a worker whose `Turn` it is not."""
+    DROPPED = 16
+    """It follows a call whose changes of files the worker has refused. The payload says for each name whether it was written."""

@@ -5,8 +5,8 @@ import os
 import sys
 import tempfile
 
-from . import paths
-from .patterns import is_cache, is_home_cache
+from .. import paths
+from ..patterns import is_cache, is_home_cache
 
 
 def _own_home() -> str | None:

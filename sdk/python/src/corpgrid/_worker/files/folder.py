@@ -16,19 +16,22 @@ import weakref
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import Any
 
-from .._errors import OutputError
-from . import background, paths
+from ..._errors import OutputError
+from .. import background, paths
+from ..encode import OversizeError
+from ..messages import CONTINUED, DELETED, RENEWED, Layout, Search, Update
+from ..patterns import literal_start, matches
+from ..scan import FOLDER, Version, digest_of, exists_unrecorded, mode_of, mount_points, scan, stamp_of
+from ..system import STAND_IN_MODE, descriptors_of, make_stand_in, remove_unless_open
+from ..withheld import is_own_caller
 from .deletions import Deletions
-from .encode import OversizeError
-from .messages import CONTINUED, DELETED, Layout, Search, Update
-from .patterns import literal_start, matches
+from .originals import CHANGED_PATHS, Originals
 from .places import Places
-from .scan import FOLDER, Version, digest_of, exists_unrecorded, mode_of, mount_points, scan, stamp_of
 from .searches import STANDARD, Searches
-from .system import STAND_IN_MODE, descriptors_of, make_stand_in, remove_unless_open
-from .withheld import is_own_caller
 
 _MAX_STRAYS = 20
+_MAX_KEPT_LOGS = 100
+"""Each one slows the scans of all later calls."""
 _WRITES = os.O_WRONLY | os.O_RDWR
 _NEW_PATHS = {"os.mkdir": 0, "os.rename": 1, "os.link": 1, "os.symlink": 1}
 """Audit events, each with the place of the path that it creates among its arguments."""
@@ -99,6 +102,8 @@ class WorkFolder:
         self.written: set[str] = set()
         """The paths that Python code has opened for writing since the last scan."""
         self._appended: set[str] = set()
+        self._renewed: set[str] = set()
+        """The paths that it has removed, or renamed from or to."""
         self._exclusive: list[str] = []
         """The folders that it has made with a call that fails if they exist."""
         self._private: set[str] = set()
@@ -111,6 +116,9 @@ class WorkFolder:
         self._has_removed = False
         """Whether Python code has removed or renamed a sent path since the last whole scan."""
         self._is_updating = self._is_loading = False
+        self._originals: Originals | None = None
+        self.dropped: dict[str, bool] = {}
+        """The payload of `Outcome.DROPPED`."""
         self._before_import: dict[str, Version] | None = None
         """All files, from the first write or subprocess of an import until the program goes on."""
         self._known = self._scan_all()
@@ -140,6 +148,7 @@ class WorkFolder:
         named = [name for name in self.patterns or () if os.path.normpath(f"{self._cwd}/{name}") in self._sent]
         self.deletions.digests.update((name, digest_of(name)) for name in named)
         self._keeps_content.clear()
+        self._renewed.clear()
         self.written.clear()
 
     def _folders_of(self, found: Iterable[str]) -> set[str]:
@@ -153,9 +162,13 @@ class WorkFolder:
     @contextlib.contextmanager
     def running_top(self) -> Iterator[None]:
         self._is_loading = True
+        self._originals = originals = Originals(self._sent)
         try:
             yield
         finally:
+            self._originals = None
+            with self._updating():
+                originals.restore()
             self.discard_writes(is_of_top=True)
             self._is_loading = False
 
@@ -213,6 +226,14 @@ class WorkFolder:
         self._sent.update(now := self._scan_all())
         self._known.update({path: version for path, version in now.items() if not path.startswith(os.path.join(self._cwd, ""))})
 
+    @contextlib.contextmanager
+    def _updating(self) -> Iterator[None]:
+        self._is_updating = True
+        try:
+            yield
+        finally:
+            self._is_updating = False
+
     def update(self, updates: Sequence[Update], files: Mapping[str, str]) -> None:
         """Makes the changes of the client's program. They are neither outputs nor searches of a call."""
         self._is_updating = True
@@ -259,6 +280,9 @@ class WorkFolder:
     def _note_open(self, event: str, args: tuple[Any, ...]) -> None:
         if self._is_updating:
             return
+        if self._originals and (event != "open" or args[2] & _WRITES) and event in CHANGED_PATHS:
+            with self._updating(), contextlib.suppress(OSError):
+                self._originals.note(event, args)
         if event in _NEW_PATHS or event in _CHANGES:
             with contextlib.suppress(OSError, TypeError):
                 self._note_change(os.fsdecode(args[0]))
@@ -276,6 +300,8 @@ class WorkFolder:
                 if event in _CHANGES and event != "os.chmod":
                     self._has_removed |= (path := os.path.abspath(os.fsdecode(args[0]))) in self._sent or path in self._modes
                 self._note_write(os.fsdecode(args[_NEW_PATHS.get(event, 0)]), is_new=event in _NEW_PATHS)
+                if event in ("os.remove", "os.rename"):
+                    self._renewed.update(os.path.abspath(os.fsdecode(each)) for each in args[: CHANGED_PATHS[event]])
                 if event in ("os.rename", "os.link"):
                     self.deletions.targets.add(os.path.abspath(os.fsdecode(args[1])))
         elif event in background.STARTS:
@@ -344,9 +370,9 @@ class WorkFolder:
     ) -> tuple[dict[str, bytes], dict[str, bytes], list[str], dict[str, tuple[int, int]]]:
         """The payload of `Outcome.FILES`. Without `is_whole`, it looks only for `outputs`. A cache counts if the `result` names it.
 
-        Removes the new ones, so that what a call finds does not depend on the calls that its worker ran before. A single worker `keeps`
-        them instead, except links that `outputs` might follow. Its scans grow with each output, so if it `is_hurried`, it looks only at
-        what Python code has written.
+        Removes the new ones, so that what a call finds does not depend on the calls that its worker ran before, except those to which
+        it has appended. A single worker `keeps` them all, except links that `outputs` might follow. Its scans grow with each output, so
+        if it `is_hurried`, it looks only at what Python code has written.
         """
         self._end_import()
         self._flush()
@@ -391,15 +417,19 @@ class WorkFolder:
         is_small = sum(changed[path][1] - self._continued.get(path, 0) for path in found) <= limit
         contents = {self._places.name_of(path): self._content_of(path) for path in sorted(found) if is_small}
         kept = next(filter(None, map(paths.worker_path_in, contents.values())), None)
-        if keeps and is_small and not kept and not refusal:
-            self._keep({path for path in found | folders if self.patterns is None or not stat.S_ISLNK(changed[path][2])})
-            self.deletions.ctimes.update((path, os.lstat(path).st_ctime_ns) for path in found)
+        if not is_small or kept or refusal:
+            self.dropped = dict.fromkeys(deleted, False) | dict.fromkeys(map(self._places.name_of, found | folders), True)
+        elif keeps or len(self.deletions.ctimes) < _MAX_KEPT_LOGS:
+            staying = found | folders if keeps else {path for path in found & self._appended if self._keeps_content.get(path)}
+            self._keep({path for path in staying if self.patterns is None or not stat.S_ISLNK(changed[path][2])})
+            self.deletions.ctimes.update((path, os.lstat(path).st_ctime_ns) for path in found & staying)
         # What is still written to a removed file would be lost.
         for path in (removed := remove_unless_open(found - self._sent - background.held_open(found))):
             del self._known[path]
             self._known[os.path.join(os.path.dirname(path), "")] = FOLDER
         for each in (self._keeps_content, self.written, self._private, self.searches.checked, self._appended, self.deletions.targets):
             each.clear()
+        self._renewed.clear()
         if not is_small:
             raise OversizeError
         if kept:
@@ -484,7 +514,8 @@ class WorkFolder:
             earlier, _, usual = self._known.get(path) or (0, 0, stat.S_IFREG | (0o666 & ~self._umask))
             is_usual = (mode == usual or os.name != "posix") and not stat.S_ISLNK(mode)
             is_current = modified == earlier or self._started <= modified <= time.time_ns()
-            own = (CONTINUED, 0) if path in self._continued else (0 if is_usual else mode, 0 if is_current else modified)
+            bits = (0 if is_usual else mode) | (RENEWED if path in self._renewed and path in self._sent else 0)
+            own = (CONTINUED, 0) if path in self._continued else (bits, 0 if is_current else modified)
             details.update({self._places.name_of(path): own} if any(own) else {})
             folder = pathlib.PurePosixPath(self._places.name_of(os.path.dirname(path)))
             folders.update(map(str, [folder, *folder.parents][:-1]))

@@ -5,10 +5,10 @@ import os
 import stat
 from collections.abc import Iterable, Iterator, Mapping
 
-from .._errors import OutputError
-from . import background, paths, script
+from ..._errors import OutputError
+from .. import background, paths, script
+from ..scan import Version, digest_of, exists_unrecorded, scan
 from .places import Places
-from .scan import Version, digest_of, exists_unrecorded, scan
 
 
 class Deletions:
@@ -66,6 +66,7 @@ class Deletions:
                     action = f"{'deleted' if source in lost else 'replaced'} {name_of(source)}"
                     message = f"The call has {action}, but {name_of(path)} would stay on its worker, and may be the only copy."
                     fix = "Let that file arrive, as by adding it to outputs, or remove it if it is not needed. Or delete in the program."
+                    self.expendable.update(written)  # The client keeps what they were made from.
                     return OutputError("OUTPUT_REFUSED", message, fix=fix)
         return None
 

@@ -14,11 +14,11 @@ import types
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from typing import Any
 
-from .messages import Search
-from .patterns import found_by, has_wildcard
+from ..messages import Search
+from ..patterns import found_by, has_wildcard
+from ..scan import Version, unrecorded
+from ..withheld import is_own_caller
 from .places import Places
-from .scan import Version, unrecorded
-from .withheld import is_own_caller
 
 STANDARD = ("corpgrid", *sys.stdlib_module_names - {"importlib", "tempfile", "threading", "traceback", "linecache"})
 """The modules that use a path because their caller has named it."""
