@@ -10,6 +10,7 @@ import sys
 import warnings
 from collections.abc import Callable, Iterator
 from pathlib import Path
+from types import SimpleNamespace
 from typing import Any
 
 import cloudpickle
@@ -247,3 +248,11 @@ def test_the_commands_of_a_copied_package_are_on_the_path(tmp_path: Path, monkey
     monkeypatch.setattr(sys, "executable", sys.executable)
     use_own_python(str(tmp_path / "worker"), str(tmp_path / "notes"))
     assert subprocess.check_output("of-python; of-shell; of-entry; ! command -v not-on-path", shell=True) == b"python\nshell\n\n"
+
+
+def test_a_command_with_the_programs_python_starts_that_of_the_worker(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("corpgrid._preparation.sys", SimpleNamespace(modules=sys.modules, executable="/client/bin/python"))
+    with corpgrid.Executor(2) as executor:
+        assert executor.submit(subprocess.call, ["/client/bin/python", "-c", "import library"]).result() == 0
+        assert executor.submit(os.system, "true && '/client/bin/python' -c 'import library'").result() == 0
+        assert executor.submit(subprocess.getoutput, "echo /client/bin/python2").result() == "/client/bin/python2"

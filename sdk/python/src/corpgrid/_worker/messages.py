@@ -235,6 +235,8 @@ class Setup(NamedTuple):
     allows_background: bool = False
     absent_modules: Sequence[tuple[str, str]] = ()
     """The modules that only the client has, each with the reason."""
+    python: str = ""
+    """The client's `sys.executable`."""
 
 
 COMMANDS = ".commands"
