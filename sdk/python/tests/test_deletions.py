@@ -548,11 +548,12 @@ def test_the_top_does_not_hide_the_sent_files_that_it_deletes_or_rewrites(tmp_pa
             return sum(int(each.read_text()) for each in pathlib.Path("out").iterdir()), pathlib.Path("table").read_text()
         if __name__ == "__main__":
             pathlib.Path("table").write_text("header, row")
-            with grid(2, files="table") as pool:
+            with grid(2) as pool:
+                print(pool.submit(pathlib.Path("table").read_text).result())
                 list(pool.map(pathlib.Path.write_text, [pathlib.Path("out", name) for name in "123"], "123"))
                 print(*pool.submit(read, 0).result())
     """
-    assert run_script(tmp_path, script) == ["6 header, row"]
+    assert run_script(tmp_path, script) == ["header, row", "6 header, row"]
 
 
 def test_one_of_several_workers_appends_to_its_own_file_until_the_program_removes_it() -> None:

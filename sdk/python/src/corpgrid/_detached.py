@@ -99,7 +99,7 @@ def start(connection: Connection, spec: Mapping[str, Any], name: str, calls: lis
 def _error_of(records: list[Record], count: int) -> GridError | None:
     """For a shard that has not run all its calls."""
     if records[0].outcome == Outcome.REPLACED:
-        message = "The only worker of the map was lost or has ended, and a new one lacks the state of the earlier calls."
+        message = "The only worker of the map has crashed or was lost, and a new one lacks the state of the earlier calls."
         return NotReproducibleError("NOT_SENT", message, fix=f"Detach the calls again under another name. {ONE_WORKER_FIX}")
     return malformed("its records do not match the calls") if len(records) < count else None
 

@@ -221,7 +221,7 @@ class MissedFiles:
             return self._error_for(misses, f" {_STAYS} {ONE_WORKER_FIX}" if stays and self._add else "")
         if strays:
             message = f"A call has changed a path outside the working directory, which cannot arrive here: {named(strays)}."
-            fix = "Write below the working directory, and use `tempfile` for scratch files. With outputs=[...], other changes are ignored."
+            fix = 'Write below the working directory, as with TemporaryDirectory(dir="."). Make scratch files with `tempfile` in the call.'
             return OutputError("OUTPUT_REFUSED", message, fix=fix)
         return None
 

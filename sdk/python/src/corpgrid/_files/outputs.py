@@ -26,7 +26,7 @@ from .._outcomes import Record
 from .._worker.messages import CONTINUED, DELETED, RENEWED
 from .._worker.patterns import literal_start, matches
 from .._worker.rename import replace
-from .._worker.scan import digest_of, scan, stamp_of
+from .._worker.scan import digest_of, stamp_of
 from .._worker.system import descriptors_of
 from .names import StoredNames
 from .project import InodeVersion, current_version
@@ -270,7 +270,7 @@ class Outputs:
         path, quoted = self._cwd / self._stored(name), json.dumps(name)
         present = digest_of(path) if path.exists() else None
         is_returned = self.returned.has(path) and not path.is_symlink()
-        if present and base and base in [stamp_of(version) for _, version in scan(str(path.resolve()))]:
+        if present and base and base in _stamps_of(path):
             base = present
         if self.collected and path not in self.written and self.collected.has(path):
             return None  # The map is collected again.
@@ -357,6 +357,12 @@ def _deleting(paths: Set[Path]) -> Iterator[None]:
             shutil.rmtree(place)
         else:
             place.unlink()
+
+
+def _stamps_of(path: Path) -> list[bytes]:
+    """An agent may round a file's time either way."""
+    status = path.stat()
+    return [stamp_of((status.st_mtime_ns + error, status.st_size, status.st_mode)) for error in range(-2000, 2001, 1000)]
 
 
 def _is_folder(path: Path) -> bool:

@@ -41,8 +41,8 @@ def digest_of(path: str | os.PathLike[str]) -> bytes:
 
 
 def stamp_of(version: Version | None) -> bytes:
-    """Stands for the hash of a sent file that was replaced before the worker could read it."""
-    return b"%d %d" % version[:2] if version and version[2] & stat.S_IRUSR else b""
+    """Stands for the hash of a sent file that was replaced before the worker could hash it. Sent times have only microseconds."""
+    return b"%d %d" % (version[0] // 1000, version[1]) if version and version[2] & stat.S_IRUSR else b""
 
 
 def _version_of(entry: os.DirEntry[str], path: str) -> Version:

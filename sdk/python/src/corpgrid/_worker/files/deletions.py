@@ -20,6 +20,8 @@ class Deletions:
         """Of the outputs that count as sent. No older file can be a copy of one."""
         self.digests: dict[str, bytes] = {}
         """By name. Of the sent files, before a call wrote to them."""
+        self.of_top: dict[str, Version] = {}
+        """The files that the top has written and no call has read. The program may have changed its own since."""
         self.targets: set[str] = set()
         """The paths that Python code has written or renamed to since the last scan, also in places that no scan covers."""
         self.may_be_of_startup = False
@@ -31,6 +33,7 @@ class Deletions:
         self.expendable |= earlier.expendable
         self.ctimes = earlier.ctimes
         self.digests = earlier.digests
+        self.of_top = earlier.of_top
         self.is_resumed = True
 
     def scan(self) -> dict[str, Version]:

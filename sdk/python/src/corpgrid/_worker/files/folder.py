@@ -134,7 +134,7 @@ class WorkFolder:
         before, self._known = self._known, self._scan_all()
         self._discard(changed := [path for path, version in self._known.items() if before.get(path) != version])
         for path in changed if is_of_top else ():
-            self.deletions.expendable[path] = self._known[path]
+            self.deletions.expendable[path] = self.deletions.of_top[path] = self._known[path]
             self.deletions.digests.pop(self._places.name_of(path), None)
         self._continued = {path: self._known[path][1] for path in descriptors_of(self.written & self._known.keys(), only_writing=True)}
         """The files that the top keeps open for writing, as the client does, with the sizes up to which they are delivered."""
@@ -328,6 +328,8 @@ class WorkFolder:
                     self._appended.update([path] if args[2] & os.O_APPEND and not args[2] & os.O_RDWR else [])
                     if keeps and path in self._sent and (name := self._places.name_of(path)) not in self.deletions.digests:
                         self.deletions.digests[name] = digest_of(path)
+                elif not self._is_loading and self.deletions.of_top.pop(path, 0) == self._known.get(path) and path not in self.written:
+                    self._discard([] if path in self._continued else [path])
                 # A traceback looks for the client's source files.
                 is_source = path.endswith(".py") and not self._places.is_inside(path)
                 if keeps and path not in self._known and not is_source and not os.access(path, os.F_OK):
