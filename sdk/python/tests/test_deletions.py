@@ -13,6 +13,7 @@ import tempfile
 import threading
 from collections.abc import Callable, Iterator
 from pathlib import Path
+from types import SimpleNamespace
 from typing import Any
 from unittest.mock import Mock
 
@@ -23,7 +24,10 @@ from test_worker_files import run, write
 from test_worker_state import run as run_script
 
 import corpgrid
+from corpgrid._files.outputs import Outputs
 from corpgrid._open_job import OpenJob
+from corpgrid._worker.encode import encode
+from corpgrid._worker.files.originals import Originals
 
 pytestmark = pytest.mark.timeout(120)
 CLEANERS = {
@@ -572,3 +576,63 @@ def test_replacing_a_link_keeps_its_target() -> None:
     write({"first": "mine"})
     os.symlink("first", "current")
     assert (run(update_atomically, "current", outputs="current"), contents()) == (None, {"first": "mine", "current": "mine!"})
+
+
+def test_a_subprocess_that_replaces_a_link_keeps_its_target() -> None:
+    write({"first": "mine"})
+    with corpgrid.Executor(1, outputs="current") as executor:
+        for command in ("sed -i s/mine/new/ current", "rm current; printf new > current"):
+            os.symlink("first", "current")
+            executor.submit(os.system, command).result()
+            assert contents() == {"first": "mine", "current": "new"}
+            os.remove("current")
+
+
+def test_a_subprocess_writes_through_a_link() -> None:
+    write({"first": "mine"})
+    os.symlink("first", "current")
+    assert (run(os.system, "printf ! >> current", outputs="current"), contents()) == (0, {"first": "mine!", "current": "mine!"})
+
+
+@pytest.mark.parametrize("is_delivered_first", [False, True])
+def test_a_log_that_the_only_worker_keeps_open_survives_a_refused_call(is_delivered_first: bool) -> None:
+    def log(text: str, other: str = os.devnull) -> None:
+        os.makedirs("logs", exist_ok=True)
+        if "log" not in vars(sys):
+            vars(sys)["log"] = open("logs/all", "a")  # noqa: SIM115
+        print(text, end="", file=vars(sys)["log"], flush=True)
+        Path(other).write_text("text")
+
+    with corpgrid.Executor(1) as executor:
+        if is_delivered_first:
+            executor.submit(log, "a").result()
+        assert "not trusted" in str(executor.submit(log, "b", "logs/b.exe").exception())
+        executor.submit(log, "c").result()
+        executor.submit(log, "d").result()
+        assert executor.submit(os.listdir, "logs").result() == ["all"]
+    assert contents() == {"logs/all": "abcd" if is_delivered_first else "bcd"}
+
+
+def test_a_failed_write_restores_the_file_that_has_become_a_folder(monkeypatch: pytest.MonkeyPatch) -> None:
+    return_file("out/sub/a")
+    monkeypatch.setattr("corpgrid._files.outputs.replace", Mock(side_effect=OSError("No space left")))
+    assert "No space left" in str(run(replace_with_folder))
+    assert contents() == {"out/sub/a": "result"}
+
+
+def test_a_file_of_the_top_that_cannot_be_removed_fails_no_call(monkeypatch: pytest.MonkeyPatch) -> None:
+    """As on Windows, while it is open."""
+    write({"log": "sent"})
+    originals = Originals({os.path.abspath("log")})
+    originals.note("open", ("log",))
+    write({"log": "of the top"})
+    monkeypatch.setattr(os, "remove", Mock(side_effect=PermissionError))
+    originals.restore()
+    assert contents() == {"log": "of the top"}
+
+
+def test_the_files_of_a_map_of_version_0_5_0_arrive_at_each_collection() -> None:
+    options = corpgrid.Executor(2)._options.in_working_directory()
+    payload = bytes(encode(({"out/a": b"result"}, [], [], {}, [], []), sys.maxsize))
+    for _ in range(2):
+        assert (Outputs(Mock(), options, "job", 0).deliver(payload, {}, None), contents()) == (None, {"out/a": "result"})

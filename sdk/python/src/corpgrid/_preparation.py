@@ -213,11 +213,13 @@ class Session:
             if recreated:
                 recreated -= {each for path, version in self._versions.items() if version and path not in changed for each in path.parents}
             cleared = self._caches.take_cleared()
-            changed |= cleared | (undelivered & self._versions.keys())
             # The worker loses what a refused call has written. A name that the device chose is no reason to send a file.
             refused = {each for path in undelivered for each in (path, *path.parents) if self._options.cwd in each.parents}
-            removed = cleared | (recreated - {self._options.cwd}) | (refused - self._versions.keys() - self.inputs.sent)
-            return upload_updates(self.connection, self.inputs, changed, edited, named, removed)
+            refused -= self._versions.keys() | self.inputs.sent
+            removed = cleared | (recreated - {self._options.cwd}) | refused
+            undone = {path for path in (undelivered | refused) - changed if path in refused or not path.is_dir()}
+            changed |= cleared | (undelivered & self._versions.keys())
+            return upload_updates(self.connection, self.inputs, changed, edited, named, removed, undone)
 
     def watch_caches(self, folders: Iterable[Path]) -> None:
         with self._lock:

@@ -350,13 +350,18 @@ def _deleting(paths: Set[Path]) -> Iterator[None]:
     except BaseException:
         for path, place in moved.items():
             with contextlib.suppress(OSError):
+                _remove(path)
                 place.rename(path)
         raise
     for place in moved.values():
-        if _is_folder(place):
-            shutil.rmtree(place)
-        else:
-            place.unlink()
+        _remove(place)
+
+
+def _remove(path: Path) -> None:
+    if _is_folder(path):
+        shutil.rmtree(path)
+    else:
+        path.unlink(missing_ok=True)
 
 
 def _stamps_of(path: Path) -> list[bytes]:

@@ -18,20 +18,21 @@ def _may_send(inputs: Inputs, file: Path, size: int) -> bool:
 
 
 def upload_updates(
-    connection: Connection, inputs: Inputs, changed: Set[Path], edited: Set[Path], named: Set[Path], removed: Set[Path]
+    connection: Connection, inputs: Inputs, changed: Set[Path], edited: Set[Path], named: Set[Path], removed: Set[Path], undone: Set[Path]
 ) -> tuple[list[Update], list[Reference]]:
     """A file that is not `named` may become a stand-in. The worker first loses the `removed` paths."""
-    updates = [Update(Path(os.path.relpath(path, inputs.origin.project)).as_posix()) for path in sorted(removed)]
+    updates = [Update(Path(os.path.relpath(path, inputs.origin.project)).as_posix(), is_undo=path in undone) for path in sorted(removed)]
     contents: dict[str, Path] = {}
     for path in sorted(changed):
         name = Path(os.path.relpath(path, inputs.origin.project)).as_posix()
         if not path.exists():
-            updates.append(Update(name))
+            updates.append(Update(name, is_undo=path in undone))
             continue
         status = path.stat()
         is_sent = path.is_file() and (path in named or _may_send(inputs, path, status.st_size))
         content = f"update-{len(contents)}" if is_sent else None
-        updates.append(Update(name, status.st_mode, min(status.st_size, MAX_STAND_IN_BYTES), status.st_mtime_ns, content, path in edited))
+        size = min(status.st_size, MAX_STAND_IN_BYTES)
+        updates.append(Update(name, status.st_mode, size, status.st_mtime_ns, content, path in edited, path in undone))
         if content:
             contents[content] = path
         if content or path.is_dir():

@@ -110,6 +110,8 @@ class Update(NamedTuple):
     """The name of one of the shard's files. Without it, a file becomes a stand-in."""
     is_in_place: bool = False
     """The program has edited the file instead of replacing it, so a call that holds it open sees the change."""
+    is_undo: bool = False
+    """It only reverts a refused call, so an open file stays. Otherwise later writes to it would be lost."""
 
 
 class Turn(NamedTuple):

@@ -62,7 +62,7 @@ def mode_of(path: str) -> int:
     return _STATX.unpack_from(_buffer)[0] if is_found else 0
 
 
-def birth_time(path: os.PathLike[str]) -> int:
+def birth_time(path: str | os.PathLike[str]) -> int:
     """In nanoseconds. Zero if it is unknown, as outside Linux."""
     if _statx is None:
         return 0
@@ -70,6 +70,11 @@ def birth_time(path: os.PathLike[str]) -> int:
     _statx(_AT_FDCWD, os.fsencode(path), 0, _STATX_BTIME, buffer)
     seconds, nanoseconds = struct.unpack_from("=80xqI", buffer)
     return int(seconds * 10**9 + nanoseconds)
+
+
+def identity_of(path: str) -> tuple[int, int]:
+    """Linux gives a new file the inode of a removed one."""
+    return os.lstat(path).st_ino, birth_time(path)
 
 
 def exists_unrecorded(path: str) -> bool:

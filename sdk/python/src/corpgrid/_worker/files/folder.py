@@ -21,7 +21,7 @@ from .. import background, paths
 from ..encode import OversizeError
 from ..messages import CONTINUED, DELETED, RENEWED, Layout, Search, Update
 from ..patterns import literal_start, matches
-from ..scan import FOLDER, Version, digest_of, exists_unrecorded, mode_of, mount_points, scan, stamp_of
+from ..scan import FOLDER, Version, digest_of, exists_unrecorded, identity_of, mode_of, mount_points, scan, stamp_of
 from ..system import STAND_IN_MODE, descriptors_of, make_stand_in, remove_unless_open
 from ..withheld import is_own_caller
 from .deletions import Deletions
@@ -102,8 +102,8 @@ class WorkFolder:
         self.written: set[str] = set()
         """The paths that Python code has opened for writing since the last scan."""
         self._appended: set[str] = set()
-        self._renewed: set[str] = set()
-        """The paths that it has removed, or renamed from or to."""
+        self._identities: dict[str, tuple[int, int]] = {}
+        """Of the sent files that may be links on the client, to tell a replacement from a write."""
         self._exclusive: list[str] = []
         """The folders that it has made with a call that fails if they exist."""
         self._private: set[str] = set()
@@ -145,11 +145,17 @@ class WorkFolder:
             self.deletions.expendable = self.deletions.scan()
         self._modes = {folder: mode_of(folder) for folder in self._folders_of(self._sent)}
         """Of the sent folders, and zero for one whose mode the call has set."""
-        named = [name for name in self.patterns or () if os.path.normpath(f"{self._cwd}/{name}") in self._sent]
-        self.deletions.digests.update((name, digest_of(name)) for name in named)
+        with self._updating():
+            for path in self._sent.intersection(os.path.normpath(f"{self._cwd}/{name}") for name in self.patterns or ()):
+                with contextlib.suppress(OSError):  # An overlay may give a file a new identity at its first change.
+                    os.chmod(path, stat.S_IMODE(os.stat(path).st_mode))
+                self._note_content(path)
         self._keeps_content.clear()
-        self._renewed.clear()
         self.written.clear()
+
+    def _note_content(self, path: str) -> None:
+        self.deletions.digests[self._places.name_of(path)] = digest_of(path)
+        self._identities[path] = identity_of(path)
 
     def _folders_of(self, found: Iterable[str]) -> set[str]:
         """Those above these paths and below the working directory."""
@@ -186,18 +192,13 @@ class WorkFolder:
             self._is_loading = False
             if modules != len(sys.modules):
                 del self._exclusive[exclusive:]
-                self._discard_since(before)
-
-    def _discard_since(self, before: dict[str, Version] | None) -> None:
-        """Without `before`, only compiled code can have made a change."""
-        is_running = before is not None and background.is_awaited()
-        if before is not None:
-            self._known.update(own := self.deletions.note_import(before))
-            self._discard([*own])
-            self._private -= own.keys()
-        if not self.deletions.may_be_of_startup:
-            self._forget_gone()
-        self.deletions.may_be_of_startup |= is_running
+                if not self.deletions.may_be_of_startup:
+                    self._forget_gone()
+                if before is not None:  # Otherwise only compiled code can have made a change.
+                    self.deletions.may_be_of_startup |= background.is_awaited()
+                    self._known.update(own := self.deletions.note_import(before))
+                    self._discard([*own])
+                    self._private -= own.keys()
 
     def _discard(self, files: list[str]) -> None:
         """A file that was used before it was written stands for the client's only if that has the same content. A log is not compared."""
@@ -237,8 +238,11 @@ class WorkFolder:
     def update(self, updates: Sequence[Update], files: Mapping[str, str]) -> None:
         """Makes the changes of the client's program. They are neither outputs nor searches of a call."""
         self._is_updating = True
-        for name, mode, size, modified, content, is_in_place in updates:
+        for name, mode, size, modified, content, is_in_place, is_undo in updates:
             if (path := os.path.normpath(os.path.join(self._cwd, name))) in self._continued and content is None:
+                continue
+            undone = {each for each, _ in scan(path) if not each.endswith(os.sep)} if is_undo else set()
+            if undone != remove_unless_open(undone - background.held_open(undone)):
                 continue
             if is_in_place and content is None and descriptors_of([path]):  # Calls would go on with the old content.
                 self.searches.note_missing(path)
@@ -261,7 +265,7 @@ class WorkFolder:
                 shutil.copyfile(files[content], path)
                 os.chmod(path, stat.S_IMODE(mode))
                 os.utime(path, ns=(modified, modified))
-                self.deletions.digests[name] = digest_of(path)
+                self._note_content(path)
                 for descriptor in descriptors_of({path} & self._continued.keys(), only_writing=True).values():
                     self._continued[path] = os.lseek(descriptor, 0, os.SEEK_END)
             elif not stat.S_ISDIR(mode):
@@ -300,8 +304,6 @@ class WorkFolder:
                 if event in _CHANGES and event != "os.chmod":
                     self._has_removed |= (path := os.path.abspath(os.fsdecode(args[0]))) in self._sent or path in self._modes
                 self._note_write(os.fsdecode(args[_NEW_PATHS.get(event, 0)]), is_new=event in _NEW_PATHS)
-                if event in ("os.remove", "os.rename"):
-                    self._renewed.update(os.path.abspath(os.fsdecode(each)) for each in args[: CHANGED_PATHS[event]])
                 if event in ("os.rename", "os.link"):
                     self.deletions.targets.add(os.path.abspath(os.fsdecode(args[1])))
         elif event in background.STARTS:
@@ -431,7 +433,6 @@ class WorkFolder:
             self._known[os.path.join(os.path.dirname(path), "")] = FOLDER
         for each in (self._keeps_content, self.written, self._private, self.searches.checked, self._appended, self.deletions.targets):
             each.clear()
-        self._renewed.clear()
         if not is_small:
             raise OversizeError
         if kept:
@@ -516,7 +517,7 @@ class WorkFolder:
             earlier, _, usual = self._known.get(path) or (0, 0, stat.S_IFREG | (0o666 & ~self._umask))
             is_usual = (mode == usual or os.name != "posix") and not stat.S_ISLNK(mode)
             is_current = modified == earlier or self._started <= modified <= time.time_ns()
-            bits = (0 if is_usual else mode) | (RENEWED if path in self._renewed and path in self._sent else 0)
+            bits = (0 if is_usual else mode) | (RENEWED if path in self._identities and self._identities[path] != identity_of(path) else 0)
             own = (CONTINUED, 0) if path in self._continued else (bits, 0 if is_current else modified)
             details.update({self._places.name_of(path): own} if any(own) else {})
             folder = pathlib.PurePosixPath(self._places.name_of(os.path.dirname(path)))

@@ -7,7 +7,7 @@ from collections.abc import Container
 from typing import Any
 
 from ..scan import Version, scan
-from ..system import STAND_IN_MODE, descriptors_of, make_stand_in
+from ..system import STAND_IN_MODE, make_stand_in, remove_unless_open
 
 CHANGED_PATHS = {"open": 1, "os.remove": 1, "os.rmdir": 1, "os.truncate": 1, "shutil.rmtree": 1, "os.rename": 2}
 """Audit events, each with the number of its first arguments that are paths which it changes."""
@@ -30,12 +30,9 @@ class Originals:
 
     def restore(self) -> None:
         """Except those that the top keeps open."""
-        opened = descriptors_of(self._saved.keys())
         for path, ((modified, size, mode), copy) in self._saved.items():
             os.makedirs(os.path.dirname(path), exist_ok=True)
-            if copy and path not in opened:
-                if os.path.lexists(path):
-                    os.remove(path)
+            if copy and (not os.path.lexists(path) or remove_unless_open({path})):
                 shutil.copy2(copy, path, follow_symlinks=False)
             elif mode == STAND_IN_MODE and not os.path.lexists(path):
                 make_stand_in(path, size, modified)
