@@ -70,12 +70,12 @@ def main(result_limit: str, results: str) -> None:
     runner = Runner(int(result_limit), results == "pickle", folder, absent, output, setup, initializer, max_calls)
     served = 0
     if handover is not None:
-        unfinished, deletions = handover
+        unfinished, folder.deletions = handover
         served = unfinished.turn.earlier_shards + 1 if unfinished.turn else 0
-        folder.deletions.resume(deletions)
+        folder.deletions.is_resumed = True
         folder.discard_writes()
         serve(unfinished)
-        del handover, unfinished, deletions
+        del handover, unfinished
     else:
         # Here it does not count towards the time limit of a call. On Windows, a restart must not end in the same state.
         if sys.platform != "win32":

@@ -27,14 +27,7 @@ class Deletions:
         self.may_be_of_startup = False
         """Whether a deletion may be that of the top, the initializer or an import. Each new worker would repeat it."""
         self.is_resumed = False
-
-    def resume(self, earlier: "Deletions") -> None:
-        """After a restart, because the files of the earlier process stay."""
-        self.expendable |= earlier.expendable
-        self.ctimes = earlier.ctimes
-        self.digests = earlier.digests
-        self.of_top = earlier.of_top
-        self.is_resumed = True
+        """Whether an earlier process has handed it over at a restart. The files of that process stay."""
 
     def scan(self) -> dict[str, Version]:
         return dict(each for folder in self._places.transient for each in scan(folder))
