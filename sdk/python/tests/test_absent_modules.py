@@ -251,8 +251,24 @@ def test_the_commands_of_a_copied_package_are_on_the_path(tmp_path: Path, monkey
 
 
 def test_a_command_with_the_programs_python_starts_that_of_the_worker(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("corpgrid._preparation.sys", SimpleNamespace(modules=sys.modules, executable="/client/bin/python"))
+    monkeypatch.setattr("corpgrid._options.sys", SimpleNamespace(**{**vars(sys), "executable": "/client/bin/python"}))
     with corpgrid.Executor(2) as executor:
         assert executor.submit(subprocess.call, ["/client/bin/python", "-c", "import library"]).result() == 0
         assert executor.submit(os.system, "true && '/client/bin/python' -c 'import library'").result() == 0
         assert executor.submit(subprocess.getoutput, "echo /client/bin/python2").result() == "/client/bin/python2"
+        assert executor.submit(subprocess.getoutput, "echo '#!/client/bin/python'").result() == "#!/client/bin/python"
+
+
+def test_a_pool_in_a_call_can_map_os_system() -> None:
+    def start() -> list[int]:
+        with __import__("multiprocessing").get_context("fork").Pool(1) as pool:
+            return list(pool.map(os.system, ["true"]))
+
+    with corpgrid.Executor(2) as executor:
+        assert executor.submit(start).result() == [0]
+
+
+def test_an_invalid_entry_point_of_an_unused_package_is_ignored(tmp_path: Path) -> None:
+    write({f"{tmp_path}/tool-1.dist-info/entry_points.txt": "[other]\nno value\nsh = a-b:c d\n[console_scripts]\nenv = a.b : c\n"})
+    files = commands_of([], [Package("tool", "1", tmp_path / "tool-1.dist-info", {})])
+    assert [(name, "'a.b:c'" in str(text)) for name, text in files.items()] == [(".commands/env", True)]

@@ -631,6 +631,13 @@ def test_a_file_of_the_top_that_cannot_be_removed_fails_no_call(monkeypatch: pyt
     assert contents() == {"log": "of the top"}
 
 
+def test_another_path_of_python_detaches_the_same_map(grid: LocalGrid, detach: Callable[..., Any], monkeypatch: pytest.MonkeyPatch) -> None:
+    for python in ("/one/python", "/two/python3"):
+        monkeypatch.setattr("corpgrid._options.sys", SimpleNamespace(**{**vars(sys), "executable": python}))
+        detach(abs, [1])
+    assert len({job["spec"]["env"]["DETACHED_CALLS"] for job in grid._jobs.values()}) == 1
+
+
 def test_the_files_of_a_map_of_version_0_5_0_arrive_at_each_collection() -> None:
     options = corpgrid.Executor(2)._options.in_working_directory()
     payload = bytes(encode(({"out/a": b"result"}, [], [], {}, [], []), sys.maxsize))

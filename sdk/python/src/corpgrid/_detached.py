@@ -24,7 +24,7 @@ from ._files.record import Origin
 from ._open_job import OpenJob
 from ._options import Options
 from ._outcomes import ONE_WORKER_FIX, Record, ending_of, read_records, show_printed
-from ._worker.messages import Outcome, Turn
+from ._worker.messages import PYTHON_VARIABLE, Outcome, Turn
 
 _MARK = "DETACHED_CALLS"
 _UNSENT = "DETACHED_UNSENT"
@@ -70,7 +70,8 @@ def start(connection: Connection, spec: Mapping[str, Any], name: str, calls: lis
     shards = [shard_of(batch, is_whole=True, turn=Turn(index) if is_single else None) for index, batch in enumerate(batches)]
     # A script that is run again may write its files again, so their times do not count.
     bundles = spec["bundles"][1:] if "fileTimes" in spec else spec["bundles"]
-    digest = hashlib.sha256(json.dumps([bundles, spec.get("env"), spec.get("environment")], sort_keys=True).encode())
+    variables = {**spec.get("env", {}), PYTHON_VARIABLE: ""}  # uv gives each run another path.
+    digest = hashlib.sha256(json.dumps([bundles, variables, spec.get("environment")], sort_keys=True).encode())
     for data, _ in shards:
         digest.update(data)
     mark = f"{_FORMAT} {len(calls)} {size} {digest.hexdigest()}"

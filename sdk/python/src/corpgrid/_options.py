@@ -11,7 +11,7 @@ from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Any
 
-from ._worker.messages import BATCH_BYTES, CALLS_VARIABLE
+from ._worker.messages import BATCH_BYTES, CALLS_VARIABLE, PYTHON_VARIABLE
 
 MAX_RESULT_MIB = 4000
 INITIALIZER = "the initializer or its arguments"
@@ -170,6 +170,7 @@ class Options:
         seed = spec.get("env", {}).get("PYTHONHASHSEED") or os.environ.get("PYTHONHASHSEED", "")
         calls = self.max_tasks_per_child and str(self.max_tasks_per_child)
         variables = {"PYTHONHASHSEED": seed if seed.isdecimal() else "0", CALLS_VARIABLE: calls}
+        variables[PYTHON_VARIABLE] = (sys.executable or "").replace("{", "")  # A brace would start a placeholder.
         digits = getattr(sys.flags, "int_max_str_digits", -1)
         variables["PYTHONOPTIMIZE"] = str(sys.flags.optimize) if sys.flags.optimize else None
         variables["PYTHONINTMAXSTRDIGITS"] = None if digits in (-1, 4300) else str(digits)

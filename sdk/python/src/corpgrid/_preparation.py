@@ -99,7 +99,7 @@ class Session:
             settings, _ = self._take_settings()
             variables = [*self._changes.variables.items()]
             absent = [(name, self.environment.absent[name]) for name in sorted(self.environment.can_send)]
-            self._setup = Setup(Layout(), settings, variables, top.source if top else None, options.background, absent, sys.executable)
+            self._setup = Setup(Layout(), settings, variables, top.source if top else None, options.background, absent)
             self._describe_files()
 
     def _describe_files(self) -> None:

@@ -3,7 +3,6 @@
 import re
 import shutil
 from collections.abc import Sequence
-from importlib.metadata import PathDistribution
 from pathlib import Path
 
 from .._worker.messages import COMMANDS
@@ -21,6 +20,7 @@ def commands_of(copied: Sequence[Package], unsent: Sequence[Package]) -> dict[st
                 files[name] = file
             elif package in unsent and package.modules:
                 files[name] = _SCRIPT.format(f"{min(package.modules)}:").encode()
-        for entry in PathDistribution(package.info).entry_points.select(group="console_scripts"):
-            files[entry.name] = _SCRIPT.format(re.sub(r"\s|\[.*", "", entry.value)).encode()
+        # `importlib.metadata` raises for an invalid entry of any group.
+        section = re.sub(r"[ \t]", "", package.text("entry_points.txt")).partition("[console_scripts]")[2].partition("\n[")[0]
+        files.update((name, _SCRIPT.format(function).encode()) for name, function in re.findall(r"^(\S+?)=([\w.:]+)", section, re.M))
     return {f"{COMMANDS}/{name}": file for name, file in files.items() if re.fullmatch(r"\w[\w.+-]*", name) and shutil.which(name)}

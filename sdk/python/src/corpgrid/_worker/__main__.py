@@ -15,7 +15,7 @@ from . import background, script, script_state
 from .absent import AbsentModules
 from .calls import Runner, Shard
 from .files.folder import WorkFolder
-from .messages import CALLS_VARIABLE, INITIALIZER_FILE, RESTART_ITEM, SETUP_FILE, TIMES_FILE, Outcome, Setup
+from .messages import CALLS_VARIABLE, INITIALIZER_FILE, PYTHON_VARIABLE, RESTART_ITEM, SETUP_FILE, TIMES_FILE, Outcome, Setup
 from .output import Output
 from .own_python import redirect_python, use_own_python
 from .processes import WORKER_VARIABLE
@@ -57,8 +57,8 @@ def main(result_limit: str, results: str) -> None:
     background.watch(setup.allows_background)
     absent = AbsentModules(dict(setup.absent_modules), top)
     use_own_python(top, absent.file)
-    if setup.python:
-        redirect_python(setup.python)
+    if python := os.environ.pop(PYTHON_VARIABLE, ""):
+        redirect_python(python)
     absent.install()
     handover = processes.fork(output)
     # The sandbox recognizes the listing of an import only if this process has made the folder's finder.

@@ -76,6 +76,7 @@ TIMES_FILE = ".corpgrid-times"
 """The pickled arguments of `set_times`. It is the first bundle of a job that has `fileTimes`."""
 CALLS_VARIABLE = "GRID_CALLS_PER_WORKER"
 """The executor's `max_tasks_per_child`."""
+PYTHON_VARIABLE = "GRID_CLIENT_PYTHON"
 CLIENT_PATHS_VARIABLE = "GRID_CLIENT_PATHS"
 """Has `Layout.mounts` for the agent (contract/data/client-paths.ts)."""
 HAS_PRINTED = 1
@@ -237,8 +238,6 @@ class Setup(NamedTuple):
     allows_background: bool = False
     absent_modules: Sequence[tuple[str, str]] = ()
     """The modules that only the client has, each with the reason."""
-    python: str = ""
-    """The client's `sys.executable`."""
 
 
 COMMANDS = ".commands"

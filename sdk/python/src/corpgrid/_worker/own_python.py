@@ -48,7 +48,7 @@ def _python_commands(python: Path) -> Iterator[Path]:
 
 def redirect_python(client: str) -> None:
     """A command that the program has built with its own `sys.executable` starts that of the worker."""
-    pattern = re.compile(rf"(?<![\w./-]){re.escape(client)}(?![\w./-])")
+    pattern = re.compile(rf"(?<![^\s'\"`;&|(=]){re.escape(client)}(?![\w./-])")
     execute, system = vars(subprocess.Popen)["_execute_child"], os.system
 
     def redirected(command: Any) -> Any:
@@ -61,6 +61,7 @@ def redirect_python(client: str) -> None:
 
     subprocess.Popen._execute_child = execute_child  # type: ignore[attr-defined]
     os.system = functools.wraps(system)(lambda command: system(redirected(command)))
+    os.system.__module__ = "os"  # A pickle names the function by its module.
 
 
 def use_own_python(top: str, notes: str) -> None:
