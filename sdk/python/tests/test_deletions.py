@@ -631,6 +631,31 @@ def test_a_file_of_the_top_that_cannot_be_removed_fails_no_call(monkeypatch: pyt
     assert contents() == {"log": "of the top"}
 
 
+@pytest.mark.parametrize("is_home", [False, True])
+def test_a_detached_map_stores_no_secret_or_ignored_name(
+    grid: LocalGrid, detach: Callable[..., Any], monkeypatch: pytest.MonkeyPatch, tmp_path_factory: pytest.TempPathFactory, is_home: bool
+) -> None:
+    write({"credentials.json": "", "salaries.csv": "", ".gitignore": "*.csv", "notes.txt": ""})
+    subprocess.run(["git", "init", "-q"], check=True)
+    if is_home:
+        monkeypatch.setenv("HOME", os.getcwd())
+    collect = detach(lambda pattern: glob.glob(pattern), ["other", "credentials.json", "*.csv"])
+    stored = str([job["spec"] for job in grid._jobs.values()])
+    assert ("credentials" in stored, "salaries" in stored, "notes.txt" in stored) == (False, False, not is_home)
+    monkeypatch.chdir(tmp_path_factory.mktemp("elsewhere"))
+    correct, *missed = collect()
+    assert (correct, *map(type, missed)) == ([], corpgrid.NotReproducibleError, corpgrid.NotReproducibleError)
+
+
+def test_a_listing_that_is_collected_in_another_folder_does_not_miss_a_cache(
+    detach: Callable[..., Any], monkeypatch: pytest.MonkeyPatch, tmp_path_factory: pytest.TempPathFactory
+) -> None:
+    write({"data/a.csv": "", "data/__pycache__/a.pyc": ""})
+    collect = detach(lambda pattern: glob.glob(pattern), ["data/*"], files="data")
+    monkeypatch.chdir(tmp_path_factory.mktemp("elsewhere"))
+    assert collect() == [["data/a.csv"]]
+
+
 def test_another_path_of_python_detaches_the_same_map(grid: LocalGrid, detach: Callable[..., Any], monkeypatch: pytest.MonkeyPatch) -> None:
     for python in ("/one/python", "/two/python3"):
         monkeypatch.setattr("corpgrid._options.sys", SimpleNamespace(**{**vars(sys), "executable": python}))

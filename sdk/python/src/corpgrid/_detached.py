@@ -4,10 +4,8 @@ The job has the map's name. Its variable `_MARK` says how the calls are divided 
 """
 
 import hashlib
-import itertools
 import json
 import math
-import os
 from collections.abc import Callable, Iterator, Mapping
 from typing import Any
 from urllib.parse import quote, unquote
@@ -18,6 +16,7 @@ from ._console import Console, printable
 from ._decode import malformed
 from ._errors import ConflictError, GridError, NotFoundError, NotReproducibleError, ResultError
 from ._failures import Failure
+from ._files import unsent
 from ._files.missed import MissedFiles, with_cause
 from ._files.outputs import Outputs
 from ._files.record import Origin
@@ -28,8 +27,6 @@ from ._worker.messages import PYTHON_VARIABLE, Outcome, Turn
 
 _MARK = "DETACHED_CALLS"
 _UNSENT = "DETACHED_UNSENT"
-"""The files of the project that the calls lack, so that a program in another folder can tell their misses."""
-_MAX_UNSENT_CHARACTERS = 16_000
 _FORMAT = 1
 """Of the outputs, which a later release may have to read."""
 _MAX_SHARDS = 10_000
@@ -52,15 +49,6 @@ def _find(connection: Connection, name: str) -> tuple[dict[str, Any], dict[str, 
                 if description.get("env", {}).get(_MARK):
                     return job, description, is_own
     return None
-
-
-def _unsent_names(origin: Origin) -> str:
-    """The folders take turns, so that a large one does not fill the list."""
-    folders = sorted({origin.project, *(each for each in origin.sent if origin.project in each.parents and each.is_dir())})
-    listings = [[each for each in folder.glob("[!.]*") if each not in origin.sent] for folder in folders]
-    names = (each.relative_to(origin.project).as_posix() for turn in itertools.zip_longest(*listings) for each in turn if each)
-    text = "".join(f"{quote(os.fsencode(name))} " for name in itertools.islice(names, _MAX_UNSENT_CHARACTERS))
-    return text[:_MAX_UNSENT_CHARACTERS].rpartition(" ")[0]
 
 
 def start(connection: Connection, spec: Mapping[str, Any], name: str, calls: list[Call], is_single: bool, origin: Origin) -> None:
@@ -87,7 +75,7 @@ def start(connection: Connection, spec: Mapping[str, Any], name: str, calls: lis
             raise ConflictError("CONFLICT", f"Other calls are already detached as {name!r}.", path="detach", fix=fix)
     job = OpenJob(connection, lambda _: None)
     try:
-        env = {**spec.get("env", {}), _MARK: mark, _UNSENT: _unsent_names(origin)}
+        env = {**spec.get("env", {}), _MARK: mark, _UNSENT: unsent.describe(origin)}
         job.submit({"maxFailures": _ATTEMPTS, **spec, "name": name, "env": env})
         for first in range(0, len(shards), _SHARDS_PER_APPEND):
             job.append(first, shards[first : first + _SHARDS_PER_APPEND])
@@ -133,8 +121,7 @@ class Collection:
         self._sent_at = job["submittedAt"] / 1000
         self._outputs = Outputs(connection, options, job["id"], self._sent_at if is_late else math.inf)
         self._missed = MissedFiles(self._job.get, origin, options, collected=self._outputs.collected)
-        unsent = map(unquote, description["env"].get(_UNSENT, "").split())
-        self._missed.elsewhere = [each for each in unsent if not (options.cwd / each).exists()]
+        self._missed.unsent = {*map(unquote, description["env"].get(_UNSENT, "").split())}
         self._finished: dict[int, Mapping[str, Any]] = {}
 
     def endings(self, check_time: Callable[[], None]) -> Iterator[tuple[Any, BaseException | None]]:

@@ -91,7 +91,7 @@ class Inputs:
         """
         cwd, missed = self._cwd, {each.path for each in misses}
         self._missed.update(each.path for each in misses if not each.is_listed)
-        if _is_project(cwd) and any(path.is_relative_to(cwd) and path not in self._added for path in missed):
+        if is_project(cwd) and any(path.is_relative_to(cwd) and path not in self._added for path in missed):
             listing = Listing([str(cwd)])
             sizes = self._sendable(listing, was_returned)
             files = {*sizes}
@@ -106,7 +106,7 @@ class Inputs:
 
     def add_small_project(self, was_returned: Callable[[Path], bool]) -> bool:
         """Returns whether it has added the project, which it does only without `files`."""
-        if self._files or not _is_project(self._cwd):
+        if self._files or not is_project(self._cwd):
             return False
         listing = Listing([str(self._cwd)])
         sizes, folders = self._sendable(listing, was_returned), {*map(Path, listing.folders)}
@@ -227,7 +227,7 @@ class Inputs:
         beside = place_of(script) if script.is_relative_to(base) else _SCRIPT_FOLDER
         made = [*self._folders_for_outputs(named), *filter(Path.is_dir, self._added), *_project_folders(cwd, may_repeat)]
         listed = {*(each for each in (cwd, *(file.parent for file in files)) if each.is_relative_to(cwd)), *made} if translates else set()
-        unsent = {*self._listed, *(each for folder in filter(_is_project, listed) for each in _withheld_in(folder))}.difference(files, made)
+        unsent = {*self._listed, *(each for folder in filter(is_project, listed) for each in _withheld_in(folder))}.difference(files, made)
         stand_ins = {path: path.stat() for path in sorted(unsent) if path.is_file()}
         made += [*filter(Path.is_dir, unsent), *{path.parent for path in stand_ins}]
         self.names = sorted({*made, *stand_ins})
@@ -289,14 +289,14 @@ def _umask() -> int:
     return mask & 0o077 if os.name == "posix" else 0o022
 
 
-def _is_project(folder: Path) -> bool:
+def is_project(folder: Path) -> bool:
     home = Path(os.path.expanduser("~"))
     return folder not in (folder.parent, home, *(home / name for name in ("Desktop", "Documents", "Downloads")))
 
 
 def _project_folders(project: Path, only_empty: bool) -> Iterator[Path]:
     """An empty folder in place of a package would be imported."""
-    waiting = [project] if _is_project(project) else []
+    waiting = [project] if is_project(project) else []
     for folder in itertools.islice(waiting, _MAX_FOLDERS):
         with contextlib.suppress(OSError):
             if folder == project or not (only_empty or (folder / "__init__.py").exists() or is_cache(str(folder.parent), folder.name)):

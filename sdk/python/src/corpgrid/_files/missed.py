@@ -20,11 +20,12 @@ from .._options import Options
 from .._outcomes import ONE_WORKER_FIX, Record, needs_same_process
 from .._pickler import source_files
 from .._worker.messages import Outcome, Search
-from .._worker.patterns import found_by, has_wildcard, is_cache, is_home_cache, literal_start, matches
+from .._worker.patterns import found_by, has_wildcard, is_cache, is_home_cache, literal_start
 from .._worker.scan import birth_time, digest_of
 from .local_disk import LocalDisk
 from .record import Miss, MissFinder, Origin, named, notes_on
 from .returned import ReturnedFiles
+from .unsent import lacking
 
 _MAX_ADVISED = 8
 _MAX_MATCHES = 1_000_000
@@ -82,8 +83,8 @@ class MissedFiles:
         self._spoiled: dict[object, GridError] = {}
         """By device. A worker that has gone on without a file may have kept a wrong value for its later calls."""
         self._records: tuple[int, Any] | None = None
-        self.elsewhere: list[str] = []
-        """The unsent files of the folder in which a map was detached, if this one lacks them."""
+        self.unsent: set[str] = set()
+        """Of the folder in which a map was detached."""
         self.caches: set[Path] = set()
         """Those that the last shard has filled."""
         self.needs_new_workers = False
@@ -140,9 +141,8 @@ class MissedFiles:
         """It looks only in and beside the project and at the hidden files of the home, because the device chose the patterns."""
         cwd = self._options.cwd
         for pattern, count, is_own, has_hidden in report.searches:
-            for name in self.elsewhere:
-                if ("**" in pattern or name.count("/") == pattern.count("/")) and matches(pattern, name):
-                    yield Miss(cwd / name, "relative", False)
+            for name in lacking(self.unsent, cwd, pattern) if self.unsent else ():
+                yield Miss(cwd / name, "relative", self._disk.is_private(cwd / name))
             with contextlib.suppress(OSError, ValueError, NotImplementedError):
                 home = Path(os.path.expanduser("~")) if pattern.startswith("~/.") else None
                 if home and is_home_cache(str(home), pattern[2:]):
