@@ -116,21 +116,8 @@ it('loses no file whose contents a shard has put where they do not arrive', asyn
   const step =
     'case $0 in c*) mkdir .cache; mv $0 .cache;; h*) mv $0 .h.txt;; p*) gzip $0;; m*) mv $0 new.txt; : > log;; r*) rm $0;; ' +
     'w*) mv $0 .w.txt; echo new > $0; esac';
-  const run = await corpgrid(
-    'run',
-    '--each',
-    '*.txt',
-    '--output',
-    '*.txt',
-    '--output',
-    '.*.txt',
-    '--apply',
-    '--',
-    'sh',
-    '-c',
-    step,
-    '{file}',
-  );
+  const flags = ['--each', '*.txt', '--output', '*.txt', '--output', '.*.txt', '--apply'];
+  const run = await corpgrid('run', ...flags, '--', 'sh', '-c', step, '{file}');
   expect(run).toMatchObject({ code: 1, stderr: expect.stringMatching(/hidden.txt was not applied.*other changes/) });
   const files = Object.entries(await readFiles(folder)).filter(([name]) => !/^results\/|\.gitignore$/.test(name));
   expect(Object.fromEntries(files.map(([name, text]) => [name.replace(/^\.corpgrid-replaced-by-apply\/\w+/, 'former'), text]))).toEqual({

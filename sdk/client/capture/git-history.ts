@@ -28,7 +28,7 @@ const askIn = (repository: string, ...words: string[]): string | undefined => as
 /** Those of these files that hold objects, by their git folder. */
 export function byRepository(locations: readonly string[]): Map<string, string[]> {
   const groups = Map.groupBy(locations, (location) => OBJECT.exec(location)?.[1] ?? '');
-  return new Map(groups.entries().filter(([folder]) => folder !== '' && existsSync(path.join(folder, 'HEAD'))));
+  return new Map([...groups].filter(([folder]) => folder !== '' && existsSync(path.join(folder, 'HEAD'))));
 }
 
 /** That of a submodule is in its settings, and the project may be a further work tree. */
