@@ -20,14 +20,12 @@ const POLL_MS = 5_000;
 const MAX_QUERIES = 4;
 /** A server has stopped if its connection fails in this many polls in a row. */
 const MAX_UNREACHED = 2;
-const ONE_SERVER = 'lists the same model, and an agent uses only one server for each model';
-const OWN_AGENT = 'give this --upstream to a second agent, which can run on this machine with another --state folder and --slots 0';
 
 /**
  * Offers the models of one `--upstream`, and follows its list until it is cancelled. A server that does not answer keeps its last list,
  * so that clients are told to try again, but its replicas end once it cannot be reached.
  *
- * @throws GridError BAD_CONFIGURATION if the server refuses the first request, or lists a model of another upstream
+ * @throws GridError BAD_CONFIGURATION if the server refuses the first request
  */
 export async function followUpstream(
   url: string,
@@ -51,6 +49,10 @@ export async function followUpstream(
 
   function offerOf({ id, ...traits }: ListedModel): OfferedUpstream {
     log.info({ model: id, url, server: traits.kind, contextSize: traits.contextSize }, 'offering a model of an upstream server');
+    const sha256 = sha256Hex(Buffer.from(`upstream:${id}`));
+    // An agent has one replica of a model.
+    if (offers.all.some(({ file }) => file.sha256 === sha256))
+      log.info({ model: id, url }, 'two upstreams list this model, so the second gets no requests for it; a second agent would use it');
     const used = { ...traits, contextSize: traits.contextSize ?? contextSize, sequences: sequences ?? traits.sequences };
     const engine = upstream({
       host,
@@ -65,20 +67,13 @@ export async function followUpstream(
     return {
       // Drop the publisher's prefix before a slash.
       name: (id.split('/').findLast(Boolean) ?? id).slice(0, 120),
-      ...termsOf(sha256Hex(Buffer.from(`upstream:${id}`)), used),
+      ...termsOf(sha256, used),
       engine,
     };
   }
 
   function versionOf(cards: Awaited<ReturnType<typeof modelCards>>): string {
     return JSON.stringify(models[0]?.kind === 'ollama' ? cards : cards.map(({ created: _created, ...card }) => card));
-  }
-
-  /** An agent has one replica of a model, so it uses only one of the servers that list it. */
-  function sharedModel(): string | undefined {
-    const own = [...known.values()];
-    const others = new Set(offers.all.flatMap((offer) => (own.includes(offer) ? [] : offer.file.sha256)));
-    return own.find(({ file }) => others.has(file.sha256))?.name;
   }
 
   async function read(): Promise<void> {
@@ -112,8 +107,6 @@ export async function followUpstream(
     }
     const omitted = known.size - offers.all.filter((offer) => named.includes(offer)).length;
     if (omitted > 0) log.warn({ url, omitted }, 'some models of the upstream are not offered: they are too many, or have invalid names');
-    const shared = sharedModel();
-    if (shared !== undefined && timer !== undefined) log.warn({ url, model: shared, fix: OWN_AGENT }, `another upstream ${ONE_SERVER}`);
   }
 
   function failed(error: unknown): void {
@@ -138,12 +131,6 @@ export async function followUpstream(
       cause,
     });
   });
-  const shared = sharedModel();
-  if (shared !== undefined)
-    throw new GridError('BAD_CONFIGURATION', `the upstream ${url} has ${shared}, but another one ${ONE_SERVER}`, {
-      path: '--upstream',
-      fix: OWN_AGENT,
-    });
   readLater();
   return {
     cancel() {

@@ -116,22 +116,17 @@ it('notices that Ollama has another model under the same name', async () => {
   expect(offers.reports).toMatchObject([{ weights: 'digest 2' }]);
 });
 
-it('refuses a second upstream with the same model, and reports one that lists it later', async () => {
-  const listing = (id: string): Reply => json({ data: [{ id, max_model_len: 64 }] });
-  const replies = { '/v1/models': listing('b') };
+it('follows a second upstream with the same model, and says once that it gets no requests for that', async () => {
+  const listing = (...ids: string[]): Reply => json({ data: ids.map((id) => ({ id, max_model_len: 64 })) });
+  const replies = { '/v1/models': listing('a', 'b') };
   const [first, second] = [await scriptedHttp({ '/v1/models': listing('a') }), await scriptedHttp(replies)];
   const timers: (() => void)[] = [];
   const host = { scheduler: { after: (_ms: number, run: () => void) => timers.push(run) } } as unknown as Host;
   const log = logRecord();
-  const warn = vi.spyOn(log, 'warn');
-  async function followBoth(): Promise<void> {
-    const offers = new UpstreamOffers();
-    for (const { url } of [first, second]) await followUpstream(`${url}/v1`, { log }, host, offers);
-  }
-  await followBoth();
-  expect(warn).not.toHaveBeenCalled();
-  replies['/v1/models'] = listing('a');
+  const offers = new UpstreamOffers();
+  for (const { url } of [first, second]) await followUpstream(`${url}/v1`, { log }, host, offers);
+  replies['/v1/models'] = listing('a', 'b', 'c');
   timers.pop()?.();
-  await vi.waitUntil(() => warn.mock.calls.length > 0, 30_000);
-  await expect(followBoth()).rejects.toMatchObject({ code: 'BAD_CONFIGURATION', fix: expect.stringContaining('second agent') });
+  await vi.waitUntil(() => offers.all.some(({ name }) => name === 'c'), 30_000);
+  expect(log.lines.filter((line) => line.includes('second agent'))).toEqual([expect.stringContaining(`"a","url":"${second.url}`)]);
 });
