@@ -74,7 +74,7 @@ export const ServerSigns = z.strictObject({
   /** After a change of these texts, or a stop, the weights may be the same or not. */
   instance: z
     .strictObject({
-      /** Comparable on one machine: the `system_fingerprint` and the `model` of its answer, and the stamp of a model server's files. */
+      /** Comparable on one machine: the `system_fingerprint` and the `model` of its answer, and whether its files have a stamp. */
       local: z.string().max(300),
       ...FileStamp.partial().shape,
       /** Comparable between machines: the base name of the weights' path. */

@@ -1,3 +1,5 @@
+import { aborted } from 'node:util';
+
 import type { FileStamp } from '#contract/inference/generation-end.ts';
 import { sha256Hex } from '#runtime/identity/digest.ts';
 
@@ -22,7 +24,14 @@ export interface ObservedServer extends Pick<PingedServer, 'host'> {
 
 /** A batch's next request starts within this time, and takes the list that the previous one has read at its end. */
 const FRESH_MS = 250;
-const LISTED = new WeakMap<ObservedServer, ShownWeights & { readonly at: number }>();
+const PROBES = new WeakMap<ObservedServer, Probes>();
+
+interface Probes {
+  started?: Promise<ShownWeights> | undefined;
+  /** Starts when `started` has ended. */
+  waiting?: Promise<ShownWeights> | undefined;
+  last?: ShownWeights & { readonly at: number };
+}
 
 /** A file or folder, as opposed to a name such as `publisher/model`. */
 const PATH = /^([/\\.~]|[a-z]:[/\\])|\.gguf$/i;
@@ -30,10 +39,24 @@ const PATH = /^([/\\.~]|[a-z]:[/\\])|\.gguf$/i;
 const BUILD = /^(b\d+-|vllm-)/;
 
 const baseName = (path: string): string | undefined => path.split(/[/\\]/).findLast(Boolean);
+/** Servers with equal weights may keep them in other folders, also behind one load balancer. */
+const fileOf = ({ paths }: ShownWeights): string | undefined => paths?.map(baseName).join(' ');
 
 /** Nothing listens at the server's address. */
 export function isRefused(error: unknown): boolean {
   return error instanceof Error && (('code' in error && error.code === 'ECONNREFUSED') || isRefused(error.cause));
+}
+
+/** Resolves with a probe that starts after this call. One runs at a time, and all callers that wait share the next. */
+function nextProbe(server: ObservedServer, traits: UpstreamTraits, probes: Probes): Promise<ShownWeights> {
+  probes.waiting ??= Promise.resolve(probes.started).then(async () => {
+    probes.started = probes.waiting;
+    probes.waiting = undefined;
+    const shown = await shownWeights(server, traits);
+    probes.last = { ...shown, at: server.host.clock.now() };
+    return shown;
+  });
+  return probes.waiting;
 }
 
 /** Runs a request, and reports its `ServerSigns` to `work`. @throws ServedError also if the weights were replaced meanwhile */
@@ -45,18 +68,17 @@ export async function withSigns<Work extends WatchedWork, T>(
 ): Promise<T> {
   const { outages = { lastAt: 0 } } = server;
   const { kind } = traits;
+  const probes = PROBES.get(server) ?? {};
+  PROBES.set(server, probes);
+  const cancelled = aborted(work.signal, work).then(() => ({}));
   // The agent's list is some seconds old.
-  async function shownNow(): Promise<ShownWeights> {
-    const shown = await shownWeights(server, traits, work.signal);
-    LISTED.set(server, { ...shown, at: server.host.clock.now() });
-    return shown;
-  }
+  const shownNow = (): Promise<ShownWeights> => Promise.race([nextProbe(server, traits, probes), cancelled]);
   const seen: { model?: string | undefined; fingerprint?: string | undefined } = {};
   function onAnswer({ model, system_fingerprint: fingerprint }: AnswerNames): void {
     seen.model ||= model;
     seen.fingerprint ||= fingerprint;
   }
-  const last = LISTED.get(server);
+  const { last } = probes;
   const before = last !== undefined && server.host.clock.now() - last.at < FRESH_MS ? last : await shownNow();
   const result = await run({ ...work, onAnswer }).catch((error: unknown) => {
     // A local server may listen again at once. The connections to a hosted API also break for other reasons.
@@ -65,19 +87,22 @@ export async function withSigns<Work extends WatchedWork, T>(
     throw error;
   });
   const { weights = before.weights, paths = before.paths } = await shownNow();
-  if (weights !== (before.weights ?? weights) || String(paths) !== String(before.paths ?? paths))
+  const file = fileOf({ paths });
+  if (weights !== (before.weights ?? weights) || file !== (fileOf(before) ?? file))
     throw new ServedError('UPSTREAM', 'the model was replaced during the request');
   // Ollama's digest is a hash of the weights, so its restart casts no doubt on them.
   const isHashed = kind === 'ollama' && traits.weights !== undefined;
   const { model = '', fingerprint = '' } = seen;
   const stamp = await server.files?.();
-  const path = paths?.join() ?? (PATH.test(model) ? model : undefined);
+  // The answer may come from either folder.
+  const loaded = paths && [...new Set([...(before.paths ?? []), ...paths])].join();
+  const path = kind === 'other' && PATH.test(model) ? model : loaded;
   const instance = {
-    local: `${fingerprint.slice(0, 80)} ${model.slice(-100)} ${stamp?.source ?? ''}`,
+    local: `${fingerprint.slice(0, 80)} ${model.slice(-100)}${stamp ? ' stamped' : ''}`,
     ...(stamp ?? { source: path && sha256Hex(Buffer.from(path)).slice(0, 32) }),
-    // Machines with equal weights may keep them in other folders, and run other builds of a server.
-    file: paths?.map(baseName).join(' ').slice(-100),
+    file: file?.slice(-100),
     model: (PATH.test(model) ? baseName(model) : model)?.slice(-100) || undefined,
+    // Machines with equal weights may run other builds of a server.
     fingerprint: (kind === 'other' && !BUILD.test(fingerprint) && fingerprint.slice(0, 80)) || undefined,
     seenAt: server.host.clock.wall(),
     stoppedAt: stamp === undefined ? outages.lastAt : 0,

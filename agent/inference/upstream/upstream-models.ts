@@ -124,10 +124,9 @@ export interface ShownWeights {
 export async function shownWeights(
   { http, root, model = '' }: { readonly http: HttpClient; readonly root: HttpClient; readonly model: string | undefined },
   { kind, isRouted, weights }: UpstreamTraits,
-  cancelled: AbortSignal,
 ): Promise<ShownWeights> {
   if (weights === undefined && (kind === 'ollama' || kind === 'other')) return {};
-  const signal = AbortSignal.any([cancelled, AbortSignal.timeout(QUERY_TIMEOUT_MS)]);
+  const signal = AbortSignal.timeout(QUERY_TIMEOUT_MS);
   if (kind === 'ollama') return { weights: await ollamaDigest(root, model, signal).catch(() => undefined) };
   const loadedAt = (route: string) => root.get(route, Loaded, signal).catch(() => undefined);
   async function loaded(): Promise<z.infer<typeof Loaded> | undefined> {

@@ -1,4 +1,4 @@
-import { expect, it } from 'vitest';
+import { expect, it, vi } from 'vitest';
 
 import { createHttpClient } from '#agent/inference/http-engine/http-client.ts';
 import { freePort } from '#agent/inference/llama-server/free-port.ts';
@@ -17,10 +17,10 @@ function embedder(url: string, traits: Partial<UpstreamTraits>, outages = { last
   const clients = { root: createHttpClient(url, undefined), http: createHttpClient(`${url}/v1`, undefined) };
   const server = { ...clients, host: realHost(), ping: async () => {}, onStall() {}, model: 'm', outages, ...(files && { files }) };
   const { compute } = upstreamRequests(server, { ...UNKNOWN_TRAITS, ...traits });
-  return async (terms: { canWait?: true } = { canWait: true }) => {
+  return async (terms: { canWait?: true } = { canWait: true }, signal = new AbortController().signal) => {
     let signs: ServerSigns | undefined;
     const sinks = { values() {}, onProgress() {}, onSigns: (seen: ServerSigns) => void (signs = seen) };
-    await compute({ task: { kind: 'embedding', inputs: ['a'], ...terms }, signal: new AbortController().signal, ...sinks });
+    await compute({ task: { kind: 'embedding', inputs: ['a'], ...terms }, signal, ...sinks });
     return signs;
   };
 }
@@ -53,7 +53,7 @@ it.each([
   const { instance } = (await embedder(url, { kind })()) ?? {};
   expect({ ...instance, source: undefined }).toEqual({
     ...compared,
-    local: `${fingerprint} ${model} `,
+    local: `${fingerprint} ${model}`,
     seenAt: expect.any(Number),
     stoppedAt: 0,
   });
@@ -64,7 +64,7 @@ it('takes a refused connection for a restart, but not an error of the server', a
   const outages = { lastAt: 0 };
   const embed = embedder((await scriptedHttp(replies)).url, {}, outages);
   const first = await embed();
-  expect(first?.instance).toMatchObject({ local: ' m-1 ', stoppedAt: 0 });
+  expect(first?.instance).toMatchObject({ local: ' m-1', stoppedAt: 0 });
   const working = replies['/v1/embeddings'];
   replies['/v1/embeddings'] = json({}, 503);
   await expect(embed()).rejects.toThrow('503');
@@ -96,15 +96,55 @@ it.each([
   expect(instances.map((each) => each?.source === instances[0]?.source)).toEqual([true, true, false]);
 });
 
-it('fails a request during which the server loads another path', async () => {
+/** The signs of a request during which the server's path changes. */
+async function signsBetween(before: string, after: string): Promise<ServerSigns | undefined> {
   const replies: Record<string, Reply> = {
-    ...at('/model_info')('/old'),
+    ...at('/model_info')(before),
     '/v1/embeddings'(response, call) {
-      Object.assign(replies, at('/model_info')('/new'));
+      Object.assign(replies, at('/model_info')(after));
       json(VECTOR)(response, call);
     },
   };
-  await expect(embedder((await scriptedHttp(replies)).url, { kind: 'sglang' })()).rejects.toThrow('replaced');
+  return embedder((await scriptedHttp(replies)).url, { kind: 'sglang' })();
+}
+
+it('fails a request during which the server loads another file', async () => {
+  await expect(signsBetween('/old', '/new')).rejects.toThrow('replaced');
+});
+
+it('answers if a load balancer shows the file in two folders, and attributes the answer to neither', async () => {
+  const signs = await Promise.all([signsBetween('/a/m', '/a/m'), signsBetween('/a/m', '/b/m'), signsBetween('/b/m', '/b/m')]);
+  expect(new Set(signs.map((each) => each?.instance?.source)).size).toBe(3);
+});
+
+it('does not take a failed probe for other files', async () => {
+  const { url } = await scriptedHttp({ '/v1/embeddings': json({ ...VECTOR, model: 'm.gguf' }) });
+  expect((await embedder(url, { kind: 'llama-server' })())?.instance).toMatchObject({ source: undefined });
+});
+
+it('shares a probe between simultaneous requests, but not one that started before an answer', async () => {
+  const answers: (() => void)[] = [];
+  const probes: ((digest: string) => void)[] = [];
+  const { url } = await scriptedHttp({
+    '/api/tags': (response, call) => probes.push((digest) => tags(digest)(response, call)),
+    '/v1/embeddings': (response, call) => answers.push(() => json(VECTOR)(response, call)),
+  });
+  const embed = embedder(url, OLLAMA);
+  const ended = Promise.allSettled([embed(), embed()]);
+  (await vi.waitUntil(() => probes[0], 30_000))('old');
+  await vi.waitUntil(() => answers.length === 2, 30_000);
+  answers[0]();
+  await vi.waitUntil(() => probes[1], 30_000);
+  answers[1]();
+  probes[1]('old');
+  (await vi.waitUntil(() => probes[2], 30_000))('new');
+  expect((await ended).map(({ status }) => status).sort()).toEqual(['fulfilled', 'rejected']);
+});
+
+it('does not let a cancelled request wait for a probe', async () => {
+  const cancel = new AbortController();
+  const { url } = await scriptedHttp({ '/api/tags': () => cancel.abort() });
+  await expect(embedder(url, OLLAMA)({ canWait: true }, cancel.signal)).rejects.toThrow(/abort/i);
 });
 
 it.each([
