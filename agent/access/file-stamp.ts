@@ -15,17 +15,20 @@ interface OwnerFolders {
 
 /** A request waits for the listing, and the watchdog of its engine allows a minute. */
 const TIMEOUT_MS = 30_000;
-/** Any write or replacement gives a file another change time or inode. A job has chosen the paths after `--`, which must stay in /usr. */
-const LIST = `for top; do
+/** Any write or replacement gives a file another change time or inode. */
+const CHANGES = '%p %i %s %T@ %C@';
+/** Each client of sshfs numbers the inodes itself. */
+const SHARED_CHANGES = '%p %s %T@ %C@';
+/** A job has chosen the paths after `--`, which must stay in /usr. */
+const listing = (format: string): string => `for top; do
   test "$top" != -- || { named=1; continue; }
   test -z "$named" || case $(realpath -- "$top") in /usr/*) ;; *) continue ;; esac
-  test ! -e "$top" || find -H "$top" -type d \\( -readable -o -prune \\) -o -printf '%p %i %s %T@ %C@\\n' || exit
+  test ! -e "$top" || find -H "$top" -type d \\( -readable -o -prune \\) -o -printf '${format}\\n' || exit
 done`;
-/** Names the file server of a network folder, and this machine for any other. */
-const LOCATE = `for top; do
-  echo "$top"
-  if df --local -- "$top" >/dev/null; then cat /proc/sys/kernel/random/boot_id; else df --output=source -- "$top"; fi || exit
-done`;
+const IS_LOCAL = 'df --local -- "$1"';
+const LOCATE_REMOTE = 'echo "$@" && df --output=source -- "$@"';
+/** The containers of one host have the same boot id. */
+const LOCATE_LOCAL = `cat /proc/sys/kernel/random/boot_id && for top; do stat -Lc '%n %d %i' -- "$top" || exit; done`;
 const SYSTEM_PATH = /(?<![\w/.])\/usr\/[^\s"'`\\:;,()|&<>]+/g;
 
 /**
@@ -39,25 +42,30 @@ export async function stampFiles(owner: OwnerFolders, command: AttemptSpec): Pro
   if (hosts.length > 0) return undefined;
   const shared = owner.access?.folders.flatMap(({ name, path }) => (mounts.includes(name) ? path : [])) ?? [];
   const named = [...argv, ...Object.values(env)].join(' ').match(SYSTEM_PATH) ?? [];
-  const digestOf = (script: string, tops: readonly string[]) => outputDigest(script, tops).catch(() => undefined);
-  const [storage, mounted, others] = await Promise.all([
-    digestOf(LOCATE, shared),
-    digestOf(LIST, shared),
-    digestOf(LIST, [...(owner.software ?? []), '--', ...named]),
+  const signal = AbortSignal.timeout(TIMEOUT_MS);
+  const digestOf = (script: string, tops: readonly string[]) => outputDigest(script, tops, signal).catch(() => undefined);
+  const [files, ...local] = await Promise.all([
+    digestOf(listing(CHANGES), [...shared, ...(owner.software ?? []), '--', ...named]),
+    ...shared.map((top) => digestOf(IS_LOCAL, [top])),
   ]);
-  if (mounted === undefined || others === undefined) return undefined;
-  const all = JSON.stringify([environment?.archive.sha256, bundles.map(({ body }) => body.sha256), mounted, others]);
+  if (files === undefined) return undefined;
+  // A local folder beside a network folder would keep two machines from comparing that.
+  const remote = shared.filter((_, at) => local[at] === undefined);
+  const [locate, tops] = remote.length > 0 ? [LOCATE_REMOTE, remote] : [LOCATE_LOCAL, shared];
+  const [storage, mounted] = await Promise.all([digestOf(locate, tops), digestOf(listing(SHARED_CHANGES), tops)]);
+  if (mounted === undefined) return undefined;
+  const all = JSON.stringify([environment?.archive.sha256, bundles.map(({ body }) => body.sha256), files]);
   return { source: createHash('sha256').update(all).digest('hex').slice(0, 16), storage, mounted };
 }
 
 /** A child process reads the folders, because a network file system may hang. Undefined if the script fails. */
-async function outputDigest(script: string, tops: readonly string[]): Promise<string | undefined> {
+async function outputDigest(script: string, tops: readonly string[], signal: AbortSignal): Promise<string | undefined> {
   const hash = createHash('sha256');
   const child = spawn('/bin/sh', ['-c', script, 'sh', ...tops], { env: {}, stdio: ['ignore', 'pipe', 'ignore'], detached: true });
   await once(child, 'spawn');
   child.stdout.on('data', (chunk: Buffer) => hash.update(chunk));
   try {
-    await once(child, 'close', { signal: AbortSignal.timeout(TIMEOUT_MS) });
+    await once(child, 'close', { signal });
   } finally {
     if (child.pid !== undefined && child.exitCode === null) process.kill(-child.pid, 'SIGKILL');
   }

@@ -64,6 +64,14 @@ describe.runIf(process.platform === 'linux')('the stamp of a server’s files', 
     expect(await one.stamp()).toMatchObject({ storage, mounted: expect.not.stringMatching(mounted ?? '') });
   });
 
+  it('does not take another folder at the same path, as in a second container, for a shared one', async () => {
+    const { at, stamp } = await machine();
+    const before = await stamp();
+    await rm(at('models'));
+    await symlink(at('v2'), at('models'));
+    expect((await stamp())?.storage).not.toBe(before?.storage);
+  });
+
   it('says nothing about a path outside /usr', async () => {
     const { at, stamp } = await machine();
     const process = { argv: [`/usr/..${at('other')}`] };
