@@ -160,7 +160,8 @@ describeRealGridUi('tables and batches', (ui) => {
       await page.getByText('1 of 1 row answered (1 answer reused)').waitFor();
     }
     // The page was open when the model left.
-    await page.getByRole('heading', { name: 'Replicas' }).waitFor({ state: 'detached' });
+    await page.getByText('leaving is offline').waitFor();
+    expect(await page.getByText('There is no model').count()).toBe(0);
     await runAgain();
     await page.goto(new URL('/models', page.url()).href);
     await page.getByRole('link', { name: 'leaving', exact: true }).click();

@@ -51,6 +51,8 @@
     void action.run(() => http.modelAction(name, what, { device })).then(report.refresh);
   }
   let batchList = $state<BatchList>();
+  /** The answers of an offline model remain in its batches. */
+  const offlineBatch = $derived(isGone ? batchList?.latest() : undefined);
   async function remove(): Promise<void> {
     await http.deleteModel(name);
     router.go('/models');
@@ -91,7 +93,7 @@
   </header>
 
   {#if action.problem}<Problem problem={action.problem} />{/if}
-  {#if report.problem}<Problem problem={report.problem} again={!isGone} />{/if}
+  {#if report.problem && !offlineBatch}<Problem problem={report.problem} again={!isGone} />{/if}
   {#if model}
     {const { facts, adapter, projector, server } = $derived(model)}
     {#if !isSpeech}<FigureBand figures={figuresOf(model)} />{/if}
@@ -135,9 +137,10 @@
       </div>
     </div>
   {:else if isGone && may('POST /v1/batches')}
-    <!-- The answers of an offline model remain in its batches. -->
-    {const latest = $derived(batchList?.latest())}
-    {#if latest}{#key name}<TableForm model={name} kind={cardOf(latest)?.kind ?? undefined} />{/key}{/if}
+    {#if offlineBatch}
+      <Notice tone="note" role="status"><p>{name} is offline: no machine offers it now. The form returns the answers of earlier runs, and other rows get an error.</p></Notice>
+      {#key name}<TableForm model={name} kind={cardOf(offlineBatch)?.kind ?? undefined} />{/key}
+    {/if}
     <BatchList bind:this={batchList} {names} />
   {:else if !report.problem}
     <Skeleton label="The model is loading" />
