@@ -3,7 +3,7 @@ import { GridError } from '#runtime/errors.ts';
 import type { Batch } from '#sdk/client/api/models.ts';
 import type { TableFormat } from '#sdk/client/batches/output-table.ts';
 import { planTable, type TableFlags } from '#sdk/client/batches/plan-table.ts';
-import type { StoredAnswers, TableHost } from '#sdk/client/batches/table-plan.ts';
+import type { KeepChoice, StoredAnswers, TableHost } from '#sdk/client/batches/table-plan.ts';
 import { Packing } from '#sdk/client/pack/packing.ts';
 
 import { writeFiles } from './file-sets.ts';
@@ -65,9 +65,9 @@ export function fakeGrid(reply: (body: Body) => object = (body) => said(promptOf
       return (batches[Number(id)] = { ...batch, status: 'completed', output_file_id: only(false), error_file_id: only(true) });
     },
   };
-  async function keepsAnswers(cause: string, answers: string): Promise<boolean> {
+  async function keepsAnswers({ cause, condition, answers }: KeepChoice): Promise<boolean> {
     user.questions.push(`${cause}: ${answers}`);
-    if (user.keeps === undefined) throw new GridError('CONFLICT', cause);
+    if (user.keeps === undefined) throw new GridError('CONFLICT', [cause, condition].join('; '));
     return user.keeps;
   }
   const host: TableHost = { api, follow: (poll) => poll().catch(poll), onProgress() {}, keepsAnswers };

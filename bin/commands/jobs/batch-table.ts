@@ -14,7 +14,7 @@ import { planTable, type TableFlags } from '#sdk/client/batches/plan-table.ts';
 import { hasEnded } from '#sdk/client/batches/progress.ts';
 import { CUT, DEFAULT_MAX_TOKENS } from '#sdk/client/batches/questions.ts';
 import { ANSWERS_SUFFIX } from '#sdk/client/batches/side-files.ts';
-import { NO_ANSWERS, type StoredAnswers, type TableHost } from '#sdk/client/batches/table-plan.ts';
+import { type KeepChoice, NO_ANSWERS, type StoredAnswer, type StoredAnswers, type TableHost } from '#sdk/client/batches/table-plan.ts';
 import type { TableRun } from '#sdk/client/batches/table-run.ts';
 import { follow } from '#sdk/client/follow.ts';
 import { counted } from '#sdk/client/pack/amounts.ts';
@@ -63,16 +63,23 @@ function answersFileOf({ table = TO_STDOUT, csv, jsonl, json }: TableOptions): s
   return file;
 }
 
-/** The first line of the file has all but the answers, and each other line has an id and its answer. */
+/** The first line of the file. Each other line has an id, its answer, and the position of the rest of its entry in `origins`. */
+interface Head extends Omit<StoredAnswers, 'answers'> {
+  readonly origins?: readonly Omit<StoredAnswer, 'text'>[];
+}
+
 async function readAnswers(file: string | null): Promise<StoredAnswers> {
-  const answers = new Map<string, string>();
-  let head: Omit<StoredAnswers, 'answers'> | undefined;
+  const answers = new Map<string, StoredAnswer>();
+  let head: Head | undefined;
   try {
     for await (const lines of file === null || !existsSync(file)
       ? []
       : readLines({ name: file, bytes: createReadStream(file), warn() {} })) {
       head ??= JSON.parse(lines.shift() ?? '') as typeof head;
-      for (const line of lines) answers.set(...(JSON.parse(line) as [string, string]));
+      for (const line of lines) {
+        const [id, text, origin] = JSON.parse(line) as [string, string, number];
+        answers.set(id, { text, ...head?.origins?.[origin] });
+      }
     }
     return head === undefined ? NO_ANSWERS : { ...head, batches: [...head.batches], answers };
   } catch {
@@ -81,20 +88,29 @@ async function readAnswers(file: string | null): Promise<StoredAnswers> {
 }
 
 async function saveAnswers(file: string | null, { answers, ...head }: StoredAnswers, readers: Readers): Promise<void> {
+  const origins = new Map<string, number>();
+  const entries = Array.from(answers, ([id, { text, ...rest }]) => {
+    const origin = JSON.stringify(rest);
+    if (!origins.has(origin)) origins.set(origin, origins.size);
+    return [id, text, origins.get(origin)];
+  });
   async function* blocks(): AsyncGenerator<Uint8Array> {
-    const lines = [JSON.stringify(head)];
-    for (const answer of answers) if (lines.push(JSON.stringify(answer)) === 1_000) yield Buffer.from(`${lines.splice(0).join('\n')}\n`);
+    const lines = [JSON.stringify({ ...head, origins: Array.from(origins.keys(), (origin): unknown => JSON.parse(origin)) })];
+    for (const entry of entries) if (lines.push(JSON.stringify(entry)) === 1_000) yield Buffer.from(`${lines.splice(0).join('\n')}\n`);
     if (lines.length > 0) yield Buffer.from(`${lines.join('\n')}\n`);
   }
   if (file !== null) await saveFile(file, blocks(), '--table', readers);
 }
 
-async function keepsAnswers(cause: string, answers: string, option: string, { askAgain }: TableOptions): Promise<boolean> {
+async function keepsAnswers({ cause, condition, answers, option }: KeepChoice, { askAgain }: TableOptions): Promise<boolean> {
+  const proviso = condition === undefined ? '' : `, which helps only if ${condition}`;
   if (canAsk()) note(`${cause}.`);
-  const isKept = canAsk() ? await confirm(`Keep its ${answers}? Otherwise all rows are asked again.`, null) : null;
+  const isKept = canAsk() ? await confirm(`Keep its ${answers}? Otherwise all rows are asked again${proviso}.`, null) : null;
   if (isKept !== null) return isKept;
   const keeping = askAgain === true ? `replace --ask-again with ${option}` : `add ${option}`;
-  throw new GridError('CONFLICT', cause, { fix: `${keeping} to keep its ${answers}, or use --ask-again to ask about all rows again` });
+  throw new GridError('CONFLICT', cause, {
+    fix: `${keeping} to keep its ${answers}, or use --ask-again to ask about all rows again${proviso}`,
+  });
 }
 
 export async function runOnTable(options: TableOptions): Promise<void> {
@@ -121,9 +137,9 @@ export async function runOnTable(options: TableOptions): Promise<void> {
         follow: (poll, isOver) => follow(poll, isOver, listener, { signal }),
         onProgress: (text) => progress.update(text),
         onDiscarded: (remaining) => saveAnswers(answersFile, remaining, answerReaders()),
-        keepsAnswers(cause, answers, option) {
+        keepsAnswers(choice) {
           progress.end();
-          return keepsAnswers(cause, answers, option, options);
+          return keepsAnswers(choice, options);
         },
       };
       const planned = await planTable(host, packing, options, stored);

@@ -43,8 +43,8 @@ export async function readEarlier(
   const running: Joinable[] = [];
 
   function isUsableIn(batch: Batch, id: string): boolean {
-    const { run, at = -1 } = stored.askedAgain ?? {};
-    return isUsable(id) && !(batch.created_at <= at && runOf(batch) !== run && stored.answers.has(id));
+    const { run, at = -1 } = stored.answers.get(id)?.askedAgain ?? {};
+    return isUsable(id) && !(batch.created_at <= at && runOf(batch) !== run);
   }
 
   /** Returns the ids of the batch's requests. */
@@ -71,7 +71,7 @@ export async function readEarlier(
     return listsAllRequests(batch) ? ended : null;
   }
 
-  const isAllKept = [...stored.answers.keys()].every((id) => requests.has(id));
+  const isAllKept = [...stored.answers].every(([id, { text }]) => text === '' || requests.has(id));
   for (const source of sourcesOf(plan, listed)) {
     if (source === 'stored') answers.addStored(stored, isUsable);
     else if (isAllKept && stored.batches.includes(source.id)) answers.collected.add(source.id);

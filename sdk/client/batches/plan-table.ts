@@ -69,8 +69,8 @@ export async function planTable(host: TableHost, packing: Packing, given: TableF
   const { kind, fingerprint, context_length: context } = model;
   const metadata = {
     table: tableOf(model),
-    // Other placeholders or escapes may give the same requests.
-    prompt: digestOf(flags.prompt.replaceAll(/\{[^{}]*\}|[{}\\]/g, '')),
+    // Another spelling of a placeholder or an escape may give the same requests.
+    prompt: digestOf(flags.prompt.toLowerCase().replaceAll(/\{ *| *\}|\\/g, '')),
     model: model.id,
     name: name.slice(0, 200),
     card: JSON.stringify({ kind, fingerprint, context_length: context }),

@@ -49,8 +49,6 @@ export interface Questions {
 
 /** The code of a failure that more tokens may fix. */
 export const CUT = 'cut';
-/** The code of an answer that is empty, or fills the context. */
-export const UNUSABLE = 'unusable';
 export const DEFAULT_MAX_TOKENS = 1024;
 export const DEFAULT_COLUMN = 'answer';
 /** Other text between braces, such as an example of JSON, stays as it is, unless it resembles a placeholder. */
@@ -178,15 +176,16 @@ function vectorQuestion(template: string, truncate: true | undefined): Question 
 /** The answer in a response as it is stored, or why it is none. */
 export function answerOf(body: ResponseBody, { limits }: Questions): string | Omit<Failure, 'where'> {
   const hasTokensLeft = (body.usage?.completion_tokens ?? Infinity) < (limits.max_tokens ?? 0);
-  if (isCut(body) && hasTokensLeft)
-    return { code: UNUSABLE, reason: 'the answer was cut at the end of the context; ask for a shorter one' };
-  if (isCut(body)) return { code: CUT, reason: 'the answer was cut at the limit of tokens' };
   const [choice] = body.choices ?? [];
+  const isNoise = choice?.message?.reasoning_content === undefined;
+  if (isCut(body) && hasTokensLeft) return { isNoise, reason: 'the answer was cut at the end of the context; ask for a shorter one' };
+  const isAmple = (limits.max_tokens ?? 0) >= DEFAULT_MAX_TOKENS;
+  if (isCut(body)) return { code: CUT, isNoise: isNoise && isAmple, reason: 'the answer was cut at the limit of tokens' };
   const score = body.results?.[0]?.relevance_score;
   // The server's own output is stored, because only the whole table shows whether one from 0 to 1 is a logit.
   const output = score !== undefined && body.converted_logits === true ? logitOf(score) : score;
   const answer = (choice?.message?.content ?? choice?.text)?.trim() ?? body.data?.[0]?.embedding ?? output ?? '';
-  return answer === '' ? { code: UNUSABLE, reason: 'the answer is empty' } : String(answer);
+  return answer === '' ? { isNoise, reason: 'the answer is empty' } : String(answer);
 }
 
 function bracesOf({ prompt, ask = [], query = '' }: QuestionFlags): RegExpExecArray[] {

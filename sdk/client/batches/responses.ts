@@ -12,7 +12,7 @@ export interface ResponseBody {
   readonly choices?: readonly {
     readonly finish_reason: string;
     readonly text?: string;
-    readonly message?: { content: string | null; tool_calls?: unknown };
+    readonly message?: { content: string | null; reasoning_content?: string; tool_calls?: unknown };
   }[];
   readonly usage?: { readonly completion_tokens?: number };
   readonly incomplete_details?: { readonly reason: string } | null;
@@ -59,6 +59,8 @@ export interface Failure {
   readonly where: string;
   readonly reason: string;
   readonly code?: string | null | undefined;
+  /** The answer is empty or endless, and neither reasoning nor a small limit of tokens explains that. */
+  readonly isNoise?: boolean;
 }
 
 const MAX_REASONS = 5;

@@ -4,7 +4,7 @@ import { hasEnded } from './progress.ts';
 import { answerOf, type Question, type Questions } from './questions.ts';
 import { type Failure, failureOf, linesOfFile, type ResponseLine, type ServerSigns, type WeightSigns } from './responses.ts';
 import type { StoredAnswers, TablePlan } from './table-plan.ts';
-import { differenceIn, distinctSigns, restartIn } from './weight-doubts.ts';
+import { differenceIn, type Doubt, lastingSigns, restartIn } from './weight-doubts.ts';
 
 export type Problem = Omit<Failure, 'where'>;
 
@@ -14,8 +14,11 @@ export type Requests = ReadonlyMap<string, readonly [row: number, question: Ques
 /** What a server has reported about its weights. Undefined agrees with any value. */
 type Weights = StoredAnswers['weights'];
 
-/** Where an answer comes from. The stored answers share one origin, which has the signs of them all. */
-type Origin = Pick<StoredAnswers, 'weights' | 'signs'>;
+/** What the server has shown with an answer. */
+interface Origin {
+  readonly weights: Weights;
+  readonly signs: WeightSigns | undefined;
+}
 
 const CHANGED = { reason: 'the model or its settings were changed during the run' };
 
@@ -38,7 +41,7 @@ export class TableAnswers {
   readonly collected = new Set<string>();
   /** Those of this run's newest answer, or else those that the server lists, or else those of the newest earlier answer. */
   weights: Weights;
-  readonly #api: Pick<GridApi, 'openFile' | 'device'>;
+  readonly #api: Pick<GridApi, 'openFile'>;
   readonly #plan: TablePlan;
   readonly #requests: Requests;
   readonly #origins = new Map<string, Origin>();
@@ -48,21 +51,20 @@ export class TableAnswers {
   /** When the newest answer of this run with known weights was given. Neither batches nor their lines end in their order. */
   #newestAt = 0;
 
-  constructor(api: Pick<GridApi, 'openFile' | 'device'>, plan: TablePlan, requests: Requests) {
+  constructor(api: Pick<GridApi, 'openFile'>, plan: TablePlan, requests: Requests) {
     this.#api = api;
     this.#plan = plan;
     this.#requests = requests;
     this.weights = plan.model.listed_weights;
   }
 
-  get signs(): WeightSigns[] {
-    return this.#signsOf(this.texts.keys());
+  signsOf(id: string): WeightSigns | undefined {
+    return this.#origins.get(id)?.signs;
   }
 
-  addStored(stored: StoredAnswers, isUsable: (id: string) => boolean): void {
-    const { answers, weights } = stored;
-    const usable = [...answers].filter(([id, text]) => text !== '' && this.#requests.has(id) && !this.texts.has(id) && isUsable(id));
-    for (const [id, text] of usable) this.#add(id, text, stored);
+  addStored({ answers, weights }: StoredAnswers, isUsable: (id: string) => boolean): void {
+    const usable = [...answers].filter(([id, { text }]) => text !== '' && this.#requests.has(id) && !this.texts.has(id) && isUsable(id));
+    for (const [id, { text, signs }] of usable) this.#add(id, text, { weights, signs });
     if (usable.length > 0) this.weights ??= weights;
   }
 
@@ -88,7 +90,7 @@ export class TableAnswers {
         continue;
       }
       const { model_weights: weights, model_server: server, answered_at: at = 0 } = (!model.weights_identified && response) || {};
-      this.#add(id, answer, { weights, signs: server && [server] });
+      this.#add(id, answer, { weights, signs: server && lastingSigns(server) });
       if (weights !== undefined && at >= latest) {
         this.weights = weights;
         latest = at;
@@ -121,20 +123,14 @@ export class TableAnswers {
    *
    * @param current batches that count as one run, together with the others of their runs
    */
-  async takeDoubt(current: readonly Batch[]): Promise<string | undefined> {
-    const nameOf = async (id: string): Promise<string> => (await this.#api.device(id).catch(() => null))?.name ?? id;
+  takeDoubt(current: readonly Batch[]): Doubt | undefined {
     const isCompared = (id: string): boolean => this.texts.has(id) && !this.doubted.has(id);
     const own = new Set(current.map(runOf));
     this.#served = this.#served.filter(({ id }) => isCompared(id));
-    let doubt = await differenceIn(this.#signsOf([...this.texts.keys()].filter(isCompared)), nameOf);
-    for (const signs of Map.groupBy(this.#served, ({ run }) => own.has(run) || run).values()) doubt ??= await restartIn(signs, nameOf);
+    let doubt = differenceIn([...this.texts.keys()].filter(isCompared).flatMap((id) => this.signsOf(id) ?? []));
+    for (const signs of Map.groupBy(this.#served, ({ run }) => own.has(run) || run).values()) doubt ??= restartIn(signs);
     if (doubt !== undefined) this.doubted = new Set(this.texts.keys());
     return doubt;
-  }
-
-  #signsOf(ids: Iterable<string>): WeightSigns[] {
-    const origins = new Set(Array.from(ids, (id) => this.#origins.get(id)));
-    return distinctSigns([...origins].flatMap((origin) => origin?.signs ?? []));
   }
 
   #add(id: string, text: string, origin: Origin): void {

@@ -10,32 +10,48 @@ import type { WeightSigns } from './responses.ts';
 
 const SEARCHED_BATCHES = 100;
 
+export interface StoredAnswer {
+  /** Empty if the request has lost its answer to `askedAgain`, and has no new one. */
+  readonly text: string;
+  /** What its server has shown. */
+  readonly signs?: WeightSigns | undefined;
+  /** The latest run that asked it again, which a colleague cannot list. Earlier batches do not count for this request. */
+  readonly askedAgain?: { readonly run: string; readonly at: number } | undefined;
+}
+
 /** What a caller may keep for the next run. */
 export interface StoredAnswers {
   /** The ended batches whose answers are all among these, so that they need not be read again. */
   readonly batches: readonly string[];
-  /** By `custom_id`. Empty for a request that has lost its answer to `askedAgain`, and has no new one. */
-  readonly answers: ReadonlyMap<string, string>;
-  /** Their latest run that asked again, which a colleague cannot list. Earlier batches do not count for the requests in `answers`. */
-  readonly askedAgain?: { readonly run: string; readonly at: number } | undefined;
+  /** By `custom_id`. */
+  readonly answers: ReadonlyMap<string, StoredAnswer>;
   /** The newest batch, of any table, that their run knew. Later batches take precedence over these answers. */
   readonly newest?: Pick<Batch, 'id' | 'created_at'> | undefined;
   /** The digest or size that the server has listed with these answers. */
   readonly weights?: string | undefined;
-  /** What else their servers have shown, each combination once. */
-  readonly signs?: readonly WeightSigns[] | undefined;
   /** The model as their run found it. */
   readonly model?: CallableModel | undefined;
 }
 
 export const NO_ANSWERS: StoredAnswers = { batches: [], answers: new Map() };
 
+/** The choice between keeping answers, and asking about all rows again. */
+export interface KeepChoice {
+  readonly cause: string;
+  /** Asking again helps only if this holds. */
+  readonly condition?: string | undefined;
+  /** Such as "3 answers". */
+  readonly answers: string;
+  /** Keeps them without a question. */
+  readonly option: '--same-weights' | '--mixed-weights';
+}
+
 export interface TableHost {
   readonly api: Pick<GridApi, 'callableModel' | 'addFile' | 'openFile' | 'createBatch' | 'batches' | 'batch' | 'device'>;
   /** Repeats `poll` until `isOver`, also through an outage of the grid. */
   readonly follow: <T>(poll: () => Promise<T>, isOver: (state: T) => boolean) => Promise<T>;
-  /** False asks about all rows again. It throws if nobody can be asked. @param answers such as "3 answers" */
-  readonly keepsAnswers: (cause: string, answers: string, option: '--same-weights' | '--mixed-weights') => Promise<boolean>;
+  /** False asks about all rows again. It throws if nobody can be asked. */
+  readonly keepsAnswers: (choice: KeepChoice) => Promise<boolean>;
   readonly onProgress: (text: string) => void;
   /** The rows were sent again, and these stored answers remain. The grid may forget that batch before the next run. */
   readonly onDiscarded?: (remaining: StoredAnswers) => Promise<void>;

@@ -9,11 +9,11 @@ import { counted, sizeText } from '../pack/amounts.ts';
 import { readEarlier } from './earlier-answers.ts';
 import { freeNames, tableBytes, type TableFormat } from './output-table.ts';
 import { hasEnded, problemLines, progressMeter } from './progress.ts';
-import { CUT, DEFAULT_COLUMN, type Question, UNUSABLE } from './questions.ts';
+import { DEFAULT_COLUMN, type Question } from './questions.ts';
 import { type Failure, failureLines } from './responses.ts';
 import { asksAgain, differ, type Problem, runOf, TableAnswers } from './table-answers.ts';
-import { latestBatches, retried, type StoredAnswers, type TableHost, type TablePlan } from './table-plan.ts';
-import { distinctSigns } from './weight-doubts.ts';
+import { latestBatches, retried, type StoredAnswer, type StoredAnswers, type TableHost, type TablePlan } from './table-plan.ts';
+import { explain } from './weight-doubts.ts';
 
 /**
  * Asks a model about each row of a table, for the CLI and the web UI: `planTable`, then `start`, `finish` and `bytes`.
@@ -107,13 +107,14 @@ export class TableRun {
   /** Asks if the table may have mixed weights, or else about this number of an earlier run's answers. */
   async #keepsAnswers(earlier: number): Promise<boolean> {
     const { model, mixedWeights } = this.#plan;
-    const doubt = await this.#answers.takeDoubt(this.batches);
+    const doubt = this.#answers.takeDoubt(this.batches);
     if (doubt !== undefined && !mixedWeights) {
-      const cause = `Some answers of ${model.id} may have other weights than the rest: ${doubt}`;
-      return this.#host.keepsAnswers(cause, counted(this.#answers.texts.size, 'answer'), '--mixed-weights');
+      const { cause: sign, condition } = await explain(this.#host, doubt);
+      const cause = `Some answers of ${model.id} may have other weights than the rest: ${sign}`;
+      return this.#host.keepsAnswers({ cause, condition, answers: counted(this.#answers.texts.size, 'answer'), option: '--mixed-weights' });
     }
     const cause = `The grid cannot tell whether ${model.id} still has the weights of an earlier run`;
-    return earlier === 0 || this.#host.keepsAnswers(cause, counted(earlier, 'answer'), '--same-weights');
+    return earlier === 0 || this.#host.keepsAnswers({ cause, answers: counted(earlier, 'answer'), option: '--same-weights' });
   }
 
   async #askAgain(): Promise<void> {
@@ -127,9 +128,9 @@ export class TableRun {
     await this.#send(all);
     this.#askingAgain = 'sent';
     const [first] = this.batches;
-    const askedAgain = first ? { run: runOf(first), at: first.created_at } : this.#stored.askedAgain;
-    const discarded = Array.from(all, (id) => [id, ''] as const);
-    this.#stored = { ...this.#stored, batches: [], answers: new Map([...this.#storedOfOthers(), ...discarded]), askedAgain };
+    const mark = { text: '', askedAgain: first && { run: runOf(first), at: first.created_at } };
+    const answers = new Map([...this.#stored.answers, ...Array.from(all, (id) => [id, mark] as const)]);
+    this.#stored = { ...this.#stored, batches: [], answers };
     await this.#host.onDiscarded?.(this.#stored);
   }
 
@@ -175,29 +176,24 @@ export class TableRun {
     await this.finish();
   }
 
-  /** The answers of this run's rows. */
+  /** The answers of this run's rows, and the marks of all rows that were ever asked again. */
   get stored(): StoredAnswers {
     const newest = this.#newest && { id: this.#newest.id, created_at: this.#newest.created_at };
-    const { collected, texts, weights, signs } = this.#answers;
-    const { answers: earlier, askedAgain } = this.#stored;
-    const discarded = askedAgain === undefined ? [] : [...this.#requests.keys()].filter((id) => earlier.has(id));
-    const answers = new Map([...discarded.map((id) => [id, ''] as const), ...texts]);
-    return { batches: [...collected], answers, askedAgain, newest, weights, signs, model: this.#plan.model };
+    const { collected, texts, weights } = this.#answers;
+    const answers = new Map<string, StoredAnswer>();
+    for (const [id, { askedAgain }] of this.#stored.answers) if (askedAgain) answers.set(id, { text: '', askedAgain });
+    for (const [id, text] of texts) answers.set(id, { text, signs: this.#answers.signsOf(id), askedAgain: answers.get(id)?.askedAgain });
+    return { batches: [...collected], answers, newest, weights, model: this.#plan.model };
   }
 
   /** Also has the stored answers of other rows. Later batches may have superseded those, so `newest` stays. */
   get storedWithOthers(): StoredAnswers {
     const stored = this.#stored;
-    const { model, answers, weights, signs: own = [] } = this.stored;
+    const { model, answers, weights } = this.stored;
     // The next run finds this run's answers in their batches.
     if (differ(weights, stored.weights)) return stored;
-    const others = this.#storedOfOthers();
-    const signs = distinctSigns([...((others.some(([, text]) => text !== '') && stored.signs) || []), ...own]);
-    return { ...stored, answers: new Map([...others, ...answers]), weights: weights ?? stored.weights, signs, model };
-  }
-
-  #storedOfOthers(): [id: string, answer: string][] {
-    return [...this.#stored.answers].filter(([id]) => !this.#requests.has(id));
+    const others = [...stored.answers].filter(([id]) => !this.#requests.has(id));
+    return { ...stored, answers: new Map([...answers, ...others]), weights: weights ?? stored.weights, model };
   }
 
   /** One for each row that lacks an answer. */
@@ -227,9 +223,9 @@ export class TableRun {
     // Nobody asks an embedding model questions.
     if (this.#plan.questions.all.some(({ columns }) => columns.join() !== DEFAULT_COLUMN)) return false;
     const { texts, problems } = this.#answers;
-    const countOf = (...codes: unknown[]): number => [...problems.values()].filter(({ code }) => codes.includes(code)).length;
-    const refused = countOf('invalid_prompt', 'unsupported_parameter');
-    return (refused > 0 && refused === this.#requests.size) || countOf(CUT, UNUSABLE) > texts.size;
+    const all = [...problems.values()];
+    const refused = all.filter(({ code }) => code === 'invalid_prompt' || code === 'unsupported_parameter').length;
+    return (refused > 0 && refused === this.#requests.size) || all.filter(({ isNoise }) => isNoise).length > texts.size;
   }
 
   /** The table with a column for each answer, and `error`. */

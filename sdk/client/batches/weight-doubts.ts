@@ -1,49 +1,64 @@
 import type { ServerSigns, WeightSigns } from './responses.ts';
+import type { KeepChoice, TableHost } from './table-plan.ts';
 
-/** Compares what the servers have shown with a table's answers. Each function returns why their weights may differ, or undefined. */
+/** Compares what the servers have shown with a table's answers. */
 
-type NameOf = (device: string) => Promise<string>;
 type Field = Exclude<keyof WeightSigns, 'device'>;
 
-/** Each combination once, without what a restart changes. */
-export function distinctSigns(signs: readonly (WeightSigns & Partial<ServerSigns>)[]): WeightSigns[] {
-  const lasting = signs.map(({ local: _local, seen_at: _seenAt, stopped_at: _stoppedAt, ...rest }) => rest);
-  return [...new Map(lasting.map((each) => [JSON.stringify(each), each])).values()];
-}
+/** Why the weights of two answers may differ. */
+export type Doubt =
+  | { readonly code: 'restart'; readonly sides: readonly WeightSigns[] }
+  | { readonly code: 'server' | 'folder' | 'machines'; readonly sides: readonly WeightSigns[]; readonly field: Field };
 
-/** Two signs that have the field, with different values. */
-function differing(signs: readonly WeightSigns[], field: Field): [WeightSigns, WeightSigns] | undefined {
-  const [one, ...rest] = signs.filter((each) => each[field] !== undefined);
-  const other = rest.find((each) => each[field] !== one?.[field]);
-  return one && other && [one, other];
-}
+/** Without what a restart changes. */
+export const lastingSigns = ({ local: _local, seen_at: _seenAt, stopped_at: _stoppedAt, ...rest }: ServerSigns): WeightSigns => rest;
 
 /** For the answers of any runs. */
-export async function differenceIn(signs: readonly WeightSigns[], nameOf: NameOf): Promise<string | undefined> {
-  for (const [device, own] of Map.groupBy(signs, (each) => each.device)) {
-    if (differing(own, 'source')) return `the server on ${await nameOf(device)} has loaded other files`;
-    if (differing(own, 'model') ?? differing(own, 'fingerprint'))
-      return `the server on ${await nameOf(device)} has changed its model name or system_fingerprint. If it does so in each run, as a hosted API may, asking again does not help`;
-  }
-  for (const own of Map.groupBy(signs, ({ storage, device }) => storage ?? device).values()) {
-    const names = differing(own, 'mounted')?.map(({ device }) => nameOf(device));
-    if (names !== undefined)
-      return `a shared folder changed between the starts of the servers on ${(await Promise.all(names)).join(' and ')}. Before you ask again, unload the model`;
-  }
-  for (const field of ['file', 'model', 'fingerprint'] as const) {
-    const sides = differing(signs, field)?.map(async (each) => `${await nameOf(each.device)} has the ${field} "${each[field]}"`);
-    if (sides !== undefined)
-      return `${(await Promise.all(sides)).join(', and ')}. Before you ask again, give both servers the same model under the same names, or stop one`;
+export function differenceIn(signs: readonly WeightSigns[]): Doubt | undefined {
+  const comparisons = [
+    ['server', ['source', 'model', 'fingerprint'], Map.groupBy(signs, ({ device }) => device).values()],
+    ['folder', ['mounted'], Map.groupBy(signs, ({ storage, device }) => storage ?? device).values()],
+    ['machines', ['file', 'model', 'fingerprint'], [signs]],
+  ] as const;
+  for (const [code, fields, groups] of comparisons) {
+    for (const group of groups) {
+      for (const field of fields) {
+        const one = group.find((each) => each[field] !== undefined);
+        const other = group.find((each) => each[field] !== undefined && each[field] !== one?.[field]);
+        if (one && other) return { code, field, sides: [one, other] };
+      }
+    }
   }
   return undefined;
 }
 
 /** For the answers of one run. */
-export async function restartIn(signs: readonly ServerSigns[], nameOf: NameOf): Promise<string | undefined> {
-  for (const [device, own] of Map.groupBy(signs, (each) => each.device)) {
+export function restartIn(signs: readonly ServerSigns[]): Doubt | undefined {
+  for (const own of Map.groupBy(signs, (each) => each.device).values()) {
     const firstAt = own.reduce((first, { seen_at: at }) => Math.min(first, at), Infinity);
-    if (own.some(({ local, stopped_at: stoppedAt }) => local !== own[0]?.local || stoppedAt > firstAt))
-      return `the server on ${await nameOf(device)} restarted during the run`;
+    const later = own.find(({ local, stopped_at: stoppedAt }) => local !== own[0]?.local || stoppedAt > firstAt);
+    if (later) return { code: 'restart', sides: [later] };
   }
   return undefined;
+}
+
+export async function explain({ api }: TableHost, doubt: Doubt): Promise<Pick<KeepChoice, 'cause' | 'condition'>> {
+  const names = await Promise.all(doubt.sides.map(async ({ device }) => (await api.device(device).catch(() => null))?.name ?? device));
+  if (doubt.code === 'restart') return { cause: `the server on ${names[0]} restarted during the run` };
+  const { code, field, sides } = doubt;
+  if (code === 'folder')
+    return {
+      cause: `a shared folder changed between the starts of the servers on ${names.join(' and ')}`,
+      condition: 'you unload the model first',
+    };
+  const label = field === 'fingerprint' ? 'system_fingerprint' : field;
+  if (code === 'server')
+    return {
+      cause: `the server on ${names[0]} has ${field === 'source' ? 'loaded other files' : `changed its ${label}`}`,
+      condition: 'this does not happen within each run, as it may with a hosted API or a load balancer',
+    };
+  return {
+    cause: sides.map((side, at) => `${names[at]} has the ${label} "${side[field]}"`).join(', and '),
+    condition: 'you first give both servers the same model under the same names, or stop one',
+  };
 }

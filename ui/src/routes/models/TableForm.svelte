@@ -7,6 +7,7 @@
   import type { TableSource } from '#sdk/client/batches/input-table.ts';
   import { ANSWERS_SUFFIX, HIDDEN_DOCUMENT, SIDE_FILE } from '#sdk/client/batches/side-files.ts';
   import type { TableFlags } from '#sdk/client/batches/plan-table.ts';
+  import type { KeepChoice } from '#sdk/client/batches/table-plan.ts';
 
   import { useSession } from '../../app/context.ts';
   import { keepDraft } from '../../app/keep-draft.svelte.ts';
@@ -53,7 +54,7 @@
   const settings = $derived(JSON.stringify([model, form, questions.filter(({ column, text, choices }) => column + text + choices !== '')]));
   let step = $state<string | null>(null);
   /** The question whether to keep answers, while the run waits for the reply. */
-  let doubt = $state.raw<{ cause: string; answers: string; resolve: (keeps: boolean) => void } | null>(null);
+  let doubt = $state.raw<(KeepChoice & { resolve: (keeps: boolean) => void }) | null>(null);
   let result = $state.raw<(AnsweredTable & { name: string; input: typeof files; settings: string }) | null>(null);
   let drop: FileDrop;
   let task: UploadTask<TableRunner> | null = null;
@@ -100,9 +101,9 @@
     return { model, ...source, ...texts, ask: pairs('text'), choices: pairs('choices'), truncate: form.truncate, limit: form.limit ?? undefined, maxTokens: form.maxTokens ?? undefined };
   }
 
-  async function keepsAnswers(cause: string, answers: string): Promise<boolean> {
+  async function keepsAnswers(choice: KeepChoice): Promise<boolean> {
     const { promise, resolve } = Promise.withResolvers<boolean>();
-    doubt = { cause, answers, resolve };
+    doubt = { ...choice, resolve };
     const keeps = await promise;
     doubt = null;
     return keeps;
@@ -171,6 +172,7 @@
     {#if doubt !== null}
       <Notice tone="warn" role="alert">
         <p>{doubt.cause}.</p>
+        {#if doubt.condition}<p>Asking again helps only if {doubt.condition}.</p>{/if}
         <div class="flow">
           <Button onclick={() => doubt?.resolve(true)}>Keep its {doubt.answers}</Button>
           <Button onclick={() => doubt?.resolve(false)}>Ask all rows again</Button>

@@ -173,7 +173,7 @@ it('a trial with other weights stores no answer that it has discarded', async ()
   const trial = await grid.plan(FILES, { ...AGAIN, limit: 1 }, undefined, stored);
   await trial.start();
   await trial.finish();
-  expect([...trial.storedWithOthers.answers.values()]).toEqual(['']);
+  expect([...trial.storedWithOthers.answers.values()]).toMatchObject([{ text: '' }]);
 });
 
 it('asks before it joins a running batch', async () => {
@@ -354,7 +354,9 @@ describe('a server that restarts during a run', () => {
   it.each(['file', 'model', 'fingerprint'])('is no different from two machines that disagree about the %s', async (field) => {
     const [one, two] = [instance('', 'a', { [field]: 'one' }), instance('', 'b', { [field]: 'two' })];
     const grid = changingGrid(one, two);
-    await expect(grid.run(FILES)).rejects.toThrow(`gpu-b has the ${field} "two", and gpu-a has the ${field} "one". Before you ask again`);
+    await expect(grid.run(FILES)).rejects.toThrow(
+      new RegExp(`gpu-b has the \\w*${field} "two", and gpu-a has the \\w*${field} "one".*stop one`),
+    );
     expect((await grid.run(FILES, { mixedWeights: true })).text).toBe(tableOf('old', 'new'));
     for (const equal of [instance('', 'b'), instance('', 'b', { [field]: 'one' })])
       expect((await changingGrid(one, equal).run(FILES)).failures).toEqual([]);
@@ -390,8 +392,8 @@ describe.each(['stored answers', 'the grid’s batches'])('a server that changes
   it.each([
     [{ source: '1' }, { source: '2' }, 'gpu-a has loaded other files'],
     [{ storage: 's', mounted: '1' }, { storage: 's', mounted: '2', device: 'b' }, 'servers on gpu-a and gpu-b'],
-    [{ model: '1' }, { model: '2' }, 'gpu-a has changed its model name'],
-    [{ fingerprint: '1' }, { fingerprint: '2' }, 'asking again does not help'],
+    [{ model: '1' }, { model: '2' }, 'gpu-a has changed its model'],
+    [{ fingerprint: '1' }, { fingerprint: '2' }, 'its system_fingerprint; this does not happen within each run'],
     [{ file: '1' }, { file: '2', device: 'b' }, 'gpu-a has the file "1", and gpu-b has the file "2"'],
   ])('from %j to %j gives no mixed table with --same-weights', async (before, after, cause) => {
     const { grid, stored } = await afterFirstRow(before, after);
@@ -411,6 +413,12 @@ describe.each(['stored answers', 'the grid’s batches'])('a server that changes
   ])('only by %j keeps its answers', async (change) => {
     const { grid, stored } = await afterFirstRow({ source: '1', storage: 's', mounted: '1' }, { source: '1', ...change });
     expect((await grid.run(FILES, SAME, 'csv', stored)).text).toBe(tableOf('old', 'new'));
+  });
+
+  it('casts no doubt once the rows of its earlier files have left the table', async () => {
+    const { grid, stored: first } = await afterFirstRow({ source: '1' }, { source: '2' });
+    const { stored } = await grid.run(FILES, { mixedWeights: true }, 'csv', first);
+    expect((await grid.run({ 't.csv': 'text\ny\nz\n' }, SAME, 'csv', stored)).failures).toEqual([]);
   });
 
   it('is not hidden by a run on the first rows', async () => {
@@ -437,12 +445,43 @@ describe('a discarded answer does not return', () => {
     expect((await grid.run(FILES, SAME, 'csv', stored)).text).toBe(tableOf('new'));
   });
 
-  it('if the prompt was spelled differently, and the new answers are deleted', async () => {
+  it('from the batch of a colleague, after a run without its row', async () => {
+    const grid = unidentifiedGrid();
+    const { stored: old } = await grid.run(FILES);
+    grid.reply = () => said('new');
+    const again = await grid.run(FILES, AGAIN, 'csv', old);
+    const { stored } = await grid.run({ 't.csv': 'text\nx\n' }, SAME, 'csv', again.stored);
+    grid.api.batches = async () => ({ data: grid.batches.slice(0, 1) });
+    expect((await grid.run(FILES, SAME, 'csv', stored)).text).toBe(tableOf('new'));
+  });
+
+  it.each(['{{text}}', '{{ Text }}'])('if the prompt was spelled %s, and the new answers are deleted', async (prompt) => {
     const grid = unidentifiedGrid();
     await grid.run(FILES);
     grid.reply = () => said('new');
-    await grid.run(FILES, { ...AGAIN, prompt: '{{text}}' });
+    await grid.run(FILES, { ...AGAIN, prompt });
     grid.batches[1] = { ...grid.batches[1], output_file_id: 'deleted' };
     expect((await grid.run(FILES, SAME)).text).toBe(tableOf('new'));
   });
+});
+
+it('asking the first row again keeps the answers of a batch that has asked all rows again', async () => {
+  const grid = unidentifiedGrid();
+  const all = await grid.plan(FILES, AGAIN);
+  await all.start();
+  const first = await grid.plan(FILES, { ...AGAIN, limit: 1 }, undefined, all.storedWithOthers);
+  await first.start();
+  await first.finish();
+  expect((await grid.run(FILES, SAME, 'csv', first.storedWithOthers)).failures).toEqual([]);
+  expect(grid.batches).toHaveLength(2);
+});
+
+it('a lost batch about one column discards no answer about another', async () => {
+  const grid = unidentifiedGrid();
+  const files = { 't.csv': 'Title,Body\nx,y\n' };
+  await grid.run(files, { prompt: '{Title}' });
+  await grid.run(files, { ...AGAIN, prompt: '{Body}' });
+  grid.batches[1] = { ...grid.batches[1], output_file_id: 'deleted' };
+  await grid.run(files, { ...SAME, prompt: '{Title}' });
+  expect(grid.batches).toHaveLength(2);
 });

@@ -199,6 +199,13 @@ describe('the table that comes back', () => {
     expect(notes.at(-1)).toContain('models set m --kind embeddings');
   });
 
+  it.each([
+    ['a small limit', said('Yes, be', 'length'), { maxTokens: 2 }],
+    ['reasoning', { choices: [{ finish_reason: 'length', message: { content: null, reasoning_content: 'Hm' } }] }, {}],
+  ])('has no advice about the kind of a model whose answers are cut by %s', async (_cause, reply, flags) => {
+    expect((await fakeGrid(() => reply, null).run({ 't.csv': 'n,text\n1,a\n' }, flags)).notes.at(-1)).toContain('run it again');
+  });
+
   it('has no advice about the kind of the model after a cancellation', async () => {
     const grid = fakeGrid(undefined, null);
     grid.api.batch = async () => ({ ...grid.batches[0], status: 'cancelled' });
@@ -211,7 +218,7 @@ describe('the table that comes back', () => {
   it('tells an answer that the context has cut from one that needs more tokens', async () => {
     const grid = fakeGrid((body) => ({ ...said('half', 'length'), usage: { completion_tokens: Number(promptOf(body)) } }));
     const { failures } = await grid.run({ 't.csv': 'n,text\na,10\nb,7\n' }, { maxTokens: 10 });
-    expect(failures).toMatchObject([{ code: 'cut' }, { code: 'unusable', reason: expect.stringContaining('end of the context') }]);
+    expect(failures).toMatchObject([{ code: 'cut' }, { code: undefined, reason: expect.stringContaining('end of the context') }]);
   });
 
   it('has a note for each reason, also if their codes are equal', async () => {
@@ -403,7 +410,7 @@ describe('a repeated run', () => {
     });
     const { text, stored } = await grid.run(table('a', 'b'));
     expect(text).toBe('n,text,answer,error\n0,a,one,\n1,b,,the model or its settings were changed during the run\n');
-    expect([...stored.answers.values()]).toEqual(['one']);
+    expect([...stored.answers.values()]).toEqual([{ text: 'one' }]);
     Object.assign(grid, { fingerprint: 'one', reply: () => said('one') });
     expect((await grid.run(table('a', 'b'))).text).toBe('n,text,answer,error\n0,a,one,\n1,b,one,\n');
   });
