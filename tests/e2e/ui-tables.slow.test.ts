@@ -154,18 +154,19 @@ describeRealGridUi('tables and batches', (ui) => {
     await page.getByText('1 of 1 row answered').waitFor();
     upstream.card.id = 'another';
     await waitUntil('the model is gone', async () => !(await isOffered()));
-    async function runAgain(): Promise<void> {
-      await run();
+    async function keep(): Promise<void> {
       await page.getByRole('button', { name: 'Keep its 1 answer' }).click();
       await page.getByText('1 of 1 row answered (1 answer reused)').waitFor();
     }
-    // The page was open when the model left.
+    // The page was open when the model left, and its form still has the file.
     await page.getByText('leaving is offline').waitFor();
     expect(await page.getByText('There is no model').count()).toBe(0);
-    await runAgain();
+    await page.getByRole('button', { name: 'Run', exact: true }).click();
+    await keep();
     await page.goto(new URL('/models', page.url()).href);
     await page.getByRole('link', { name: 'leaving', exact: true }).click();
-    await runAgain();
+    await run();
+    await keep();
   });
 
   it.each(['dropped', 'picked'])('never runs the old version of a %s script that was edited', async (how) => {

@@ -41,7 +41,7 @@
 
   const isGone = $derived(report.problem?.code === 'NOT_FOUND');
   const model = $derived(isGone ? null : report.value);
-  const name = $derived(model?.name ?? given);
+  const name = $derived(report.value?.name ?? given);
   const names = $derived([name, ...(model?.settings.aliases ?? [])]);
   /** Such a model runs in jobs, and has no replicas. */
   const isSpeech = $derived(model?.facts?.purpose === 'speech');
@@ -95,53 +95,59 @@
   {#if action.problem}<Problem problem={action.problem} />{/if}
   {#if report.problem && !offlineBatch}<Problem problem={report.problem} again={!isGone} />{/if}
   {#if model}
-    {const { facts, adapter, projector, server } = $derived(model)}
     {#if !isSpeech}<FigureBand figures={figuresOf(model)} />{/if}
     {#if model.waiting}<Notice tone="note" role="status"><p><Sentence text="{count(model.waiting.requests)} queued, because {model.waiting.reason}" /></p></Notice>{/if}
+  {:else if offlineBatch}
+    <Notice tone="note" role="status"><p>{name} is offline: no machine offers it now. The form returns the answers of earlier runs, and other rows get an error.</p></Notice>
+  {/if}
+  {#if model || isGone}
+    {const { facts, adapter, projector, server }: Partial<ModelReport> = $derived(model ?? {})}
     <div class="columns">
       <div>
-        {#if model.trial || (model.trial === null && !model.split)}<Section title="Trial"><TrialReport {name} trial={model.trial} /></Section>{/if}
-        {#if server?.command}<ServerSection {server} />{/if}
-        <Section title="Replicas" hint={isSpeech ? '' : `${count(model.replicas.filter(isLoaded).length)} loaded; their number follows the requests${model.settings.keepLoaded ? `, with a minimum of ${minReplicasOf(model.settings)} if enough devices fit` : ''}`}>
-          {#if model.replicas.length > 0}
-            <ReplicaTable replicas={model.replicas} onaction={mayLoad ? act : undefined} />
-          {:else if server}
-            <p class="quiet">No server is ready.</p>
-          {:else if isSpeech}
-            <p class="quiet">Devices load this model for the transcriptions that they work on.</p>
-          {:else}
-            <p class="quiet">No device has this model yet. {model.stored ? 'The first request loads it.' : ''}</p>
-          {/if}
-        </Section>
+        {#if model}
+          {#if model.trial || (model.trial === null && !model.split)}<Section title="Trial"><TrialReport {name} trial={model.trial} /></Section>{/if}
+          {#if server?.command}<ServerSection {server} />{/if}
+          <Section title="Replicas" hint={isSpeech ? '' : `${count(model.replicas.filter(isLoaded).length)} loaded; their number follows the requests${model.settings.keepLoaded ? `, with a minimum of ${minReplicasOf(model.settings)} if enough devices fit` : ''}`}>
+            {#if model.replicas.length > 0}
+              <ReplicaTable replicas={model.replicas} onaction={mayLoad ? act : undefined} />
+            {:else if server}
+              <p class="quiet">No server is ready.</p>
+            {:else if isSpeech}
+              <p class="quiet">Devices load this model for the transcriptions that they work on.</p>
+            {:else}
+              <p class="quiet">No device has this model yet. {model.stored ? 'The first request loads it.' : ''}</p>
+            {/if}
+          </Section>
+        {/if}
+        <!-- The form keeps its files and its run while the model goes offline and returns. -->
         {#if may('POST /v1/batches') && !isSpeech}
-          {#key name}<TableForm model={name} kind={model.kind ?? (facts ? kindOf(facts) : undefined)} />{/key}
+          {const kind = $derived((offlineBatch ? cardOf(offlineBatch) : model)?.kind ?? (facts ? kindOf(facts) : undefined))}
+          {#if model || offlineBatch}{#key name}<TableForm model={name} {kind} />{/key}{/if}
           <BatchList bind:this={batchList} {names} />
         {/if}
-        {#if model.stored && !isSpeech}<FitSection {model} query={fitQuery} onload={mayLoad ? (device) => act('load', device) : undefined} />{/if}
-        <Section title="From a program" hint="any OpenAI client">
-          {#snippet controls()}{#if may('POST /api/keys')}<a href="/settings?tab=keys&create&model={encodeURIComponent(name)}">Create a key for this model</a>{/if}{/snippet}
-          <RequestCode request={exampleRequest(name, model.kind ?? kindOf(facts))} />
-        </Section>
+        {#if model}
+          {#if model.stored && !isSpeech}<FitSection {model} query={fitQuery} onload={mayLoad ? (device) => act('load', device) : undefined} />{/if}
+          <Section title="From a program" hint="any OpenAI client">
+            {#snippet controls()}{#if may('POST /api/keys')}<a href="/settings?tab=keys&create&model={encodeURIComponent(name)}">Create a key for this model</a>{/if}{/snippet}
+            <RequestCode request={exampleRequest(name, model.kind ?? kindOf(model.facts))} />
+          </Section>
+        {/if}
       </div>
-      <div>
-        {#if !server}<Section title="File">
-          <dl>
-            {#if facts}<div><dt>Kind</dt><dd>{kindOf(facts)} ({facts.architecture})</dd></div>{/if}
-            <div><dt>Size</dt><dd>{bytes(fileBytesOf(model))}{adapter ? `, with an adapter at scale ${adapter.scale}` : ''}{projector ? ', with a projector' : ''}</dd></div>
-            <div><dt>Context</dt><dd>{model.isContextAssumed ? 'not reported' : counted(model.contextSize, 'token')}{facts?.contextLength ? `, trained for ${count(facts.contextLength)}` : ''}</dd></div>
-            <div><dt>Source</dt><dd>{model.source ?? 'offered by agents'}</dd></div>
-            <div><dt>SHA-256</dt><dd><code>{shortHash(model.sha256)}</code> <CopyButton text={model.sha256} what="the hash" /></dd></div>
-          </dl>
-        </Section>{/if}
-        <Section title="Settings"><SettingsForm {model} onfitquery={(query) => (fitQuery = query)} /></Section>
-      </div>
+      {#if model}
+        <div>
+          {#if !server}<Section title="File">
+            <dl>
+              {#if facts}<div><dt>Kind</dt><dd>{kindOf(facts)} ({facts.architecture})</dd></div>{/if}
+              <div><dt>Size</dt><dd>{bytes(fileBytesOf(model))}{adapter ? `, with an adapter at scale ${adapter.scale}` : ''}{projector ? ', with a projector' : ''}</dd></div>
+              <div><dt>Context</dt><dd>{model.isContextAssumed ? 'not reported' : counted(model.contextSize, 'token')}{facts?.contextLength ? `, trained for ${count(facts.contextLength)}` : ''}</dd></div>
+              <div><dt>Source</dt><dd>{model.source ?? 'offered by agents'}</dd></div>
+              <div><dt>SHA-256</dt><dd><code>{shortHash(model.sha256)}</code> <CopyButton text={model.sha256} what="the hash" /></dd></div>
+            </dl>
+          </Section>{/if}
+          <Section title="Settings"><SettingsForm {model} onfitquery={(query) => (fitQuery = query)} /></Section>
+        </div>
+      {/if}
     </div>
-  {:else if isGone && may('POST /v1/batches')}
-    {#if offlineBatch}
-      <Notice tone="note" role="status"><p>{name} is offline: no machine offers it now. The form returns the answers of earlier runs, and other rows get an error.</p></Notice>
-      {#key name}<TableForm model={name} kind={cardOf(offlineBatch)?.kind ?? undefined} />{/key}
-    {/if}
-    <BatchList bind:this={batchList} {names} />
   {:else if !report.problem}
     <Skeleton label="The model is loading" />
   {/if}
