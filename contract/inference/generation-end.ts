@@ -77,8 +77,8 @@ export const ServerSigns = z.strictObject({
       /** Comparable on one machine: the `system_fingerprint` and the `model` of its answer, and whether its files have a stamp. */
       local: z.string().max(300),
       ...FileStamp.partial().shape,
-      /** Comparable between machines: the base name of the weights' path. */
-      file: z.string().max(100).optional(),
+      /** Comparable between machines: the base names of the weights and their adapters. */
+      file: z.string().max(1000).optional(),
       /** Comparable between machines: the `model` without its folder, and the `system_fingerprint` unless it names a build. */
       model: z.string().max(100).optional(),
       fingerprint: z.string().max(100).optional(),

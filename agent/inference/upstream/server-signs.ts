@@ -100,7 +100,7 @@ export async function withSigns<Work extends WatchedWork, T>(
   const instance = {
     local: `${fingerprint.slice(0, 80)} ${model.slice(-100)}${stamp ? ' stamped' : ''}`,
     ...(stamp ?? { source: path && sha256Hex(Buffer.from(path)).slice(0, 32) }),
-    file: file?.slice(-100),
+    file: file?.slice(-1000),
     model: (PATH.test(model) ? baseName(model) : model)?.slice(-100) || undefined,
     // Machines with equal weights may run other builds of a server.
     fingerprint: (kind === 'other' && !BUILD.test(fingerprint) && fingerprint.slice(0, 80)) || undefined,

@@ -3,7 +3,7 @@ import { z } from 'zod';
 import { SERVER_KINDS } from '#contract/inference/model-kind.ts';
 
 import { ModelChat } from '../chat/model-chat.ts';
-import type { HttpClient } from '../http-engine/http-client.ts';
+import { type HttpClient, ServedError } from '../http-engine/http-client.ts';
 import { ollamaDigest, ollamaModels } from './ollama-models.ts';
 import { continuesMessages, observedImages } from './upstream-abilities.ts';
 import { llamaServerKind, vllmKind, withinBatch } from './upstream-kind.ts';
@@ -58,6 +58,8 @@ const Props = z.object({
 });
 
 const Loaded = z.object({ model_path: z.string(), weight_version: z.string().optional().catch(undefined) });
+
+const Adapters = z.array(z.object({ path: z.string(), scale: z.number() }));
 
 export interface ListedModel extends UpstreamTraits {
   readonly id: string;
@@ -116,7 +118,7 @@ export async function modelCards(http: HttpClient): Promise<Card[]> {
 export interface ShownWeights {
   /** Their digest or size. */
   readonly weights?: string | undefined;
-  /** From where the server has loaded them: the model, then its version or adapter. */
+  /** From where the server has loaded them: the model, then its version or adapters. */
   readonly paths?: readonly string[] | undefined;
 }
 
@@ -128,18 +130,25 @@ export async function shownWeights(
   if (weights === undefined && (kind === 'ollama' || kind === 'other')) return {};
   const signal = AbortSignal.timeout(QUERY_TIMEOUT_MS);
   if (kind === 'ollama') return { weights: await ollamaDigest(root, model, signal).catch(() => undefined) };
+  const query = isRouted ? `?model=${encodeURIComponent(model)}&autoload=false` : '';
   const loadedAt = (route: string) => root.get(route, Loaded, signal).catch(() => undefined);
   async function loaded(): Promise<z.infer<typeof Loaded> | undefined> {
     if (kind === 'sglang') return (await loadedAt('/model_info')) ?? loadedAt('/get_model_info');
-    if (kind !== 'llama-server') return undefined;
-    return loadedAt(isRouted ? `/props?model=${encodeURIComponent(model)}&autoload=false` : '/props');
+    return kind === 'llama-server' ? loadedAt(`/props${query}`) : undefined;
   }
-  const [list, info] = await Promise.all([http.get('/models', ModelList, signal).catch(() => undefined), loaded()]);
+  // A proxy may not pass this path on. After any other failure, the adapters are unknown.
+  const noneIfRefused = (error: unknown) => (error instanceof ServedError && (error.status ?? 500) < 500 ? [] : undefined);
+  const [list, info, adapters] = await Promise.all([
+    http.get('/models', ModelList, signal).catch(() => undefined),
+    loaded(),
+    kind === 'llama-server' ? root.get(`/lora-adapters${query}`, Adapters, signal).catch(noneIfRefused) : [],
+  ]);
   const card = list?.data.find(({ id }) => id === model);
   if (card === undefined) return {};
   const base = kind === 'vllm' ? list?.data.find(({ id }) => id === (card.parent ?? model))?.root : info?.model_path;
   const additions = [info?.weight_version, card.parent && card.root].flatMap((part) => (part && part !== 'default' ? part : []));
-  return { weights: weightsOf(card.meta), paths: base ? [base, ...additions] : undefined };
+  const applied = adapters?.flatMap(({ path, scale }) => (scale === 0 ? [] : `${path}:${scale}`));
+  return { weights: weightsOf(card.meta), paths: base && applied ? [base, ...additions, ...applied] : undefined };
 }
 
 /** Asks the server about its listed models. Ollama may load some of them for that. */

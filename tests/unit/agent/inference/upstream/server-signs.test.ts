@@ -96,6 +96,21 @@ it.each([
   expect(instances.map((each) => each?.source === instances[0]?.source)).toEqual([true, true, false]);
 });
 
+it.each([
+  [
+    'base a.gguf:0.5',
+    json([
+      { path: '/x/a.gguf', scale: 0.5 },
+      { path: '/x/unused.gguf', scale: 0 },
+    ]),
+  ],
+  ['base', json([])],
+  [undefined, json({}, 502)],
+])('reports the adapters of llama-server in the file %s', async (file, adapters) => {
+  const { url } = await scriptedHttp({ '/v1/embeddings': json(VECTOR), ...at('/props')('/v1/base'), '/lora-adapters': adapters });
+  expect((await embedder(url, { kind: 'llama-server' })())?.instance?.file).toBe(file);
+});
+
 /** The signs of a request during which the server's path changes. */
 async function signsBetween(before: string, after: string): Promise<ServerSigns | undefined> {
   const replies: Record<string, Reply> = {
