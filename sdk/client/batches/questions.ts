@@ -178,9 +178,10 @@ export function answerOf(body: ResponseBody, { limits }: Questions): string | Om
   const hasTokensLeft = (body.usage?.completion_tokens ?? Infinity) < (limits.max_tokens ?? 0);
   const [choice] = body.choices ?? [];
   const isNoise = choice?.message?.reasoning_content === undefined;
-  if (isCut(body) && hasTokensLeft) return { isNoise, reason: 'the answer was cut at the end of the context; ask for a shorter one' };
+  if (isCut(body) && hasTokensLeft)
+    return { isNoise, isLasting: true, reason: 'the answer was cut at the end of the context; ask for a shorter one' };
   const isAmple = (limits.max_tokens ?? 0) >= DEFAULT_MAX_TOKENS;
-  if (isCut(body)) return { code: CUT, isNoise: isNoise && isAmple, reason: 'the answer was cut at the limit of tokens' };
+  if (isCut(body)) return { code: CUT, isNoise: isNoise && isAmple, isLasting: true, reason: 'the answer was cut at the limit of tokens' };
   const score = body.results?.[0]?.relevance_score;
   // The server's own output is stored, because only the whole table shows whether one from 0 to 1 is a logit.
   const output = score !== undefined && body.converted_logits === true ? logitOf(score) : score;

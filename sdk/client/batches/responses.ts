@@ -45,6 +45,7 @@ export interface ServerSigns extends WeightSigns {
 export interface ResponseLine {
   readonly custom_id: string;
   readonly response: {
+    readonly status_code?: number;
     readonly body: ResponseBody;
     readonly model_fingerprint?: string;
     readonly answered_at?: number;
@@ -61,6 +62,8 @@ export interface Failure {
   readonly code?: string | null | undefined;
   /** The answer is empty or endless, and neither reasoning nor a small limit of tokens explains that. */
   readonly isNoise?: boolean;
+  /** The same request would fail again. */
+  readonly isLasting?: boolean;
 }
 
 const MAX_REASONS = 5;
@@ -82,7 +85,7 @@ export async function* linesOfFile<Line>(api: Pick<GridApi, 'openFile'>, id: str
 /** For a line of an error file. */
 export function failureOf({ custom_id: where, response, error }: ResponseLine): Failure {
   const { message = 'the request failed', code } = error ?? response?.body.error ?? {};
-  return { where, reason: message, code };
+  return { where, reason: message, code, isLasting: response?.status_code === 400 };
 }
 
 /** Whether a completion has reached its limit of tokens, or the end of the context. */

@@ -212,7 +212,10 @@ export class TableRun {
     if (notes.length === 0) return [];
     if (!generatesText(kind ?? undefined) && failures.some(({ code }) => code === 'context_length_exceeded'))
       notes.push('to use only the start of a long text, add --truncate, or choose "Truncate long texts" in the form');
-    notes.push(`the column "${this.#addedNames().at(-1)}" has each reason. To try the failed rows again, ${repeat}`);
+    const { texts, problems } = this.#answers;
+    const mayPass = [...this.#requests.keys()].some((request) => !texts.has(request) && problems.get(request)?.isLasting !== true);
+    const when = mayPass ? 'To try the failed rows again' : 'These rows fail in each run. After you have corrected the cause';
+    notes.push(`the column "${this.#addedNames().at(-1)}" has each reason. ${when}, ${repeat}`);
     if (kind === null && this.#mayEmbed())
       notes.push(`the kind of ${id} is unknown. If it embeds, an admin must run \`corpgrid models set ${id} --kind embeddings\``);
     return notes;
@@ -284,7 +287,7 @@ export class TableRun {
       const body = { model: model.id, ...question.body(fillerOf(row)), ...questions.limits };
       const line = `${JSON.stringify({ custom_id: id, method: 'POST', url: questions.endpoint, body })}\n`;
       if (line.length > MAX_BATCH_LINE_BYTES) {
-        this.#answers.problems.set(id, { reason: `the request is longer than ${sizeText(MAX_BATCH_LINE_BYTES)}` });
+        this.#answers.problems.set(id, { isLasting: true, reason: `the request is longer than ${sizeText(MAX_BATCH_LINE_BYTES)}` });
         continue;
       }
       if (lines.length === MAX_BATCH_LINES || length + line.length > MAX_BATCH_CHARACTERS) {

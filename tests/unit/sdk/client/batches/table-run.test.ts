@@ -221,6 +221,16 @@ describe('the table that comes back', () => {
     expect(failures).toMatchObject([{ code: 'cut' }, { code: undefined, reason: expect.stringContaining('end of the context') }]);
   });
 
+  it.each([
+    ['an empty cell', '', 500, 'corrected the cause'],
+    ['a refused request', 'a', 400, 'corrected the cause'],
+    ['a failure of the server', 'a', 500, 'try the failed rows again'],
+  ])('advises a mere repetition only where it may help: %s', async (_what, cell, status, advice) => {
+    const grid = fakeGrid(() => ({ error: { message: 'no' } }));
+    grid.server.signs = { status_code: status };
+    expect((await grid.run({ 't.csv': `n,text\n1,${cell}\n` })).notes.at(-1)).toContain(advice);
+  });
+
   it('has a note for each reason, also if their codes are equal', async () => {
     const grid = fakeGrid((body) => ({ error: { code: 'invalid', message: `bad ${promptOf(body)}` } }));
     const { notes } = await grid.run({ 't.csv': 'n,text\n1,a 1\n2,b\n3,a 2\n' });
