@@ -30,7 +30,7 @@ export interface TaskWork {
 interface TaskEnd {
   /** The tokens for which the key is charged. After a failure, they are those of the finished pieces. */
   promptTokens: number;
-  /** The first device that has worked on the task. */
+  /** The device that has shown `signs`, or else the first that has worked on the task. */
   device?: string;
   signs?: ServerSigns | undefined;
   failure?: GridError;
@@ -123,8 +123,8 @@ export class TaskPieces {
         },
         text: () => {},
         values: (values) => void piece.values.push({ ...values, from: from + values.from }),
-        ended: ({ finish, promptTokens, signs }) => {
-          this.#end.signs ??= signs;
+        ended: ({ finish, promptTokens, signs, device }) => {
+          if (signs !== undefined) Object.assign(this.#end, { signs, device });
           this.#end.promptTokens += promptTokens;
           if (host.clock.now() - (startedAt ?? 0) < QUICK_MS) this.#scale = Math.max(this.#scale, Math.min(2 * scale, MAX_SCALE));
           piece.isDone = true;
