@@ -82,7 +82,7 @@ export const ServerSigns = z.strictObject({
       /** Comparable between machines: the `model` without its folder, and the `system_fingerprint` unless it names a build. */
       model: z.string().max(100).optional(),
       fingerprint: z.string().max(100).optional(),
-      /** By the agent's wall clock, in ms: this answer, and the last stop that the agent's process has noticed, or 0. */
+      /** By the agent's wall clock, in ms: the start of this request, and the last stop that the agent had noticed by then, or 0. */
       seenAt: z.number(),
       stoppedAt: z.number(),
     })

@@ -80,6 +80,9 @@ export async function withSigns<Work extends WatchedWork, T>(
   }
   const { last } = probes;
   const before = last !== undefined && server.host.clock.now() - last.at < FRESH_MS ? last : await shownNow();
+  // A stop after this may follow the answer.
+  const stoppedAt = outages.lastAt;
+  const seenAt = server.host.clock.wall();
   const result = await run({ ...work, onAnswer }).catch((error: unknown) => {
     // A local server may listen again at once. The connections to a hosted API also break for other reasons.
     const isBroken = error instanceof ServedError && error.cause instanceof TypeError;
@@ -104,8 +107,8 @@ export async function withSigns<Work extends WatchedWork, T>(
     model: (PATH.test(model) ? baseName(model) : model)?.slice(-100) || undefined,
     // Machines with equal weights may run other builds of a server.
     fingerprint: (kind === 'other' && !BUILD.test(fingerprint) && fingerprint.slice(0, 80)) || undefined,
-    seenAt: server.host.clock.wall(),
-    stoppedAt: stamp === undefined ? outages.lastAt : 0,
+    seenAt,
+    stoppedAt: stamp === undefined ? stoppedAt : 0,
   };
   work.onSigns?.({ weights, instance: isHashed ? undefined : instance });
   return result;

@@ -169,3 +169,14 @@ it.each([
   const { url } = await scriptedHttp({ '/v1/embeddings': json(VECTOR) });
   expect((await embedder(url, {}, { lastAt: 5 }, async () => stamp)())?.instance).toMatchObject({ ...stamp, stoppedAt });
 });
+
+it('does not date an answer after a stop that another request has noticed meanwhile', async () => {
+  const outages = { lastAt: 0 };
+  const { url } = await scriptedHttp({
+    '/v1/embeddings'(response, call) {
+      json(VECTOR)(response, call);
+      outages.lastAt = 5;
+    },
+  });
+  expect((await embedder(url, {}, outages)())?.instance?.stoppedAt).toBe(0);
+});
