@@ -28,7 +28,8 @@ export function keepFormerVersions(project: string, job: string, names: readonly
   if (mkdirSync(top, { recursive: true, mode: 0o700 }) !== undefined) writeFileSync(join(top, '.gitignore'), '*\n');
   if (!lstatSync(top).isDirectory()) throw new Error(`${REPLACED_FOLDER} must be a folder, and no link`);
   for (const name of kept.filter((each) => !existsSync(join(folder, each)))) {
-    const [source, target] = [join(project, name), join(folder, name)];
+    const source = join(project, name);
+    const target = join(folder, name);
     mkdirSync(dirname(target), { recursive: true });
     // Through another hard link, the file could still change.
     const isLinked = lstatSync(source).nlink === 1 && ifPossible(() => (linkSync(source, target), true));
