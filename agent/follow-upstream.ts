@@ -52,7 +52,7 @@ export async function followUpstream(
     const sha256 = sha256Hex(Buffer.from(`upstream:${id}`));
     // An agent has one replica of a model.
     if (offers.all.some(({ file }) => file.sha256 === sha256))
-      log.info({ model: id, url }, 'two upstreams list this model, so the second gets no requests for it; a second agent would use it');
+      log.info({ model: id, url }, 'two upstreams list this model, so one of them gets no requests for it; a second agent would use it');
     const used = { ...traits, contextSize: traits.contextSize ?? contextSize, sequences: sequences ?? traits.sequences };
     const engine = upstream({
       host,

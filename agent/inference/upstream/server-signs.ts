@@ -6,7 +6,7 @@ import { sha256Hex } from '#runtime/identity/digest.ts';
 import { type AnswerNames, type HttpClient, ServedError } from '../http-engine/http-client.ts';
 import type { PingedServer } from '../http-engine/long-silence.ts';
 import type { WatchedWork } from '../http-engine/stall-watch.ts';
-import { type ShownWeights, shownWeights } from './upstream-models.ts';
+import { appliedAdapters, type ShownWeights, shownWeights } from './upstream-models.ts';
 import type { UpstreamTraits } from './upstream-traits.ts';
 
 /** Observes which weights have answered a request of a batch, as far as the server shows it. */
@@ -16,6 +16,8 @@ export interface ObservedServer extends Pick<PingedServer, 'host'> {
   readonly http: HttpClient;
   readonly root: HttpClient;
   readonly model: string | undefined;
+  /** That of an upstream. Another one of the agent may take over its model. */
+  readonly url?: string;
   /** When the agent last saw that the server had stopped, by the wall clock. It outlives the offers of the server's models. */
   readonly outages?: { lastAt: number } | undefined;
   /** For a server that the agent has started: identifies the files that it may have loaded, unless they are unknown. */
@@ -31,6 +33,10 @@ interface Probes {
   /** Starts when `started` has ended. */
   waiting?: Promise<ShownWeights> | undefined;
   last?: ShownWeights & { readonly at: number };
+  /** The last known adapters, the outage after which they were first asked for, and the request that renews them. */
+  adapters?: readonly string[];
+  adaptersSince?: number;
+  renewal?: Promise<void> | undefined;
 }
 
 /** A file or folder, as opposed to a name such as `publisher/model`. */
@@ -47,12 +53,30 @@ export function isRefused(error: unknown): boolean {
   return error instanceof Error && (('code' in error && error.code === 'ECONNREFUSED') || isRefused(error.cause));
 }
 
+/** A busy llama-server names its adapters late, so only the first probe after its start waits for them. */
+async function adaptersOf(
+  { root, model = '', outages }: ObservedServer,
+  traits: UpstreamTraits,
+  probes: Probes,
+): Promise<readonly string[]> {
+  if (traits.kind !== 'llama-server') return [];
+  probes.renewal ??= appliedAdapters(root, model, traits).then((applied = probes.adapters) => {
+    probes.adapters = applied ?? [];
+    probes.renewal = undefined;
+  });
+  const since = outages?.lastAt ?? 0;
+  if (probes.adaptersSince !== since) await probes.renewal;
+  probes.adaptersSince = since;
+  return probes.adapters ?? [];
+}
+
 /** Resolves with a probe that starts after this call. One runs at a time, and all callers that wait share the next. */
 function nextProbe(server: ObservedServer, traits: UpstreamTraits, probes: Probes): Promise<ShownWeights> {
   probes.waiting ??= Promise.resolve(probes.started).then(async () => {
     probes.started = probes.waiting;
     probes.waiting = undefined;
-    const shown = await shownWeights(server, traits);
+    const [{ weights, paths }, adapters] = await Promise.all([shownWeights(server, traits), adaptersOf(server, traits, probes)]);
+    const shown = { weights, paths: paths && [...paths, ...adapters] };
     probes.last = { ...shown, at: server.host.clock.now() };
     return shown;
   });
@@ -100,8 +124,9 @@ export async function withSigns<Work extends WatchedWork, T>(
   // The answer may come from either folder.
   const loaded = paths && [...new Set([...(before.paths ?? []), ...paths])].join();
   const path = kind === 'other' && PATH.test(model) ? model : loaded;
+  const address = server.url === undefined ? '' : ` ${sha256Hex(Buffer.from(server.url)).slice(0, 8)}`;
   const instance = {
-    local: `${fingerprint.slice(0, 80)} ${model.slice(-100)}${stamp ? ' stamped' : ''}`,
+    local: `${fingerprint.slice(0, 80)} ${model.slice(-100)}${stamp ? ' stamped' : ''}${address}`,
     ...(stamp ?? { source: path && sha256Hex(Buffer.from(path)).slice(0, 32) }),
     file: file?.slice(-1000),
     model: (PATH.test(model) ? baseName(model) : model)?.slice(-100) || undefined,

@@ -3,7 +3,7 @@ import { z } from 'zod';
 import { SERVER_KINDS } from '#contract/inference/model-kind.ts';
 
 import { ModelChat } from '../chat/model-chat.ts';
-import { type HttpClient, ServedError } from '../http-engine/http-client.ts';
+import type { HttpClient } from '../http-engine/http-client.ts';
 import { ollamaDigest, ollamaModels } from './ollama-models.ts';
 import { continuesMessages, observedImages } from './upstream-abilities.ts';
 import { llamaServerKind, vllmKind, withinBatch } from './upstream-kind.ts';
@@ -115,6 +115,8 @@ export async function modelCards(http: HttpClient): Promise<Card[]> {
   return (await http.get('/models', ModelList, AbortSignal.timeout(QUERY_TIMEOUT_MS))).data;
 }
 
+const routeQuery = (model: string, isRouted = false): string => (isRouted ? `?model=${encodeURIComponent(model)}&autoload=false` : '');
+
 export interface ShownWeights {
   /** Their digest or size. */
   readonly weights?: string | undefined;
@@ -130,25 +132,24 @@ export async function shownWeights(
   if (weights === undefined && (kind === 'ollama' || kind === 'other')) return {};
   const signal = AbortSignal.timeout(QUERY_TIMEOUT_MS);
   if (kind === 'ollama') return { weights: await ollamaDigest(root, model, signal).catch(() => undefined) };
-  const query = isRouted ? `?model=${encodeURIComponent(model)}&autoload=false` : '';
   const loadedAt = (route: string) => root.get(route, Loaded, signal).catch(() => undefined);
   async function loaded(): Promise<z.infer<typeof Loaded> | undefined> {
     if (kind === 'sglang') return (await loadedAt('/model_info')) ?? loadedAt('/get_model_info');
-    return kind === 'llama-server' ? loadedAt(`/props${query}`) : undefined;
+    return kind === 'llama-server' ? loadedAt(`/props${routeQuery(model, isRouted)}`) : undefined;
   }
-  // A proxy may not pass this path on. After any other failure, the adapters are unknown.
-  const noneIfRefused = (error: unknown) => (error instanceof ServedError && (error.status ?? 500) < 500 ? [] : undefined);
-  const [list, info, adapters] = await Promise.all([
-    http.get('/models', ModelList, signal).catch(() => undefined),
-    loaded(),
-    kind === 'llama-server' ? root.get(`/lora-adapters${query}`, Adapters, signal).catch(noneIfRefused) : [],
-  ]);
+  const [list, info] = await Promise.all([http.get('/models', ModelList, signal).catch(() => undefined), loaded()]);
   const card = list?.data.find(({ id }) => id === model);
   if (card === undefined) return {};
   const base = kind === 'vllm' ? list?.data.find(({ id }) => id === (card.parent ?? model))?.root : info?.model_path;
   const additions = [info?.weight_version, card.parent && card.root].flatMap((part) => (part && part !== 'default' ? part : []));
-  const applied = adapters?.flatMap(({ path, scale }) => (scale === 0 ? [] : `${path}:${scale}`));
-  return { weights: weightsOf(card.meta), paths: base && applied ? [base, ...additions, ...applied] : undefined };
+  return { weights: weightsOf(card.meta), paths: base ? [base, ...additions] : undefined };
+}
+
+/** The adapters that llama-server applies. Undefined if it does not say. The request waits for the server's current decoding step. */
+export async function appliedAdapters(root: HttpClient, model: string, { isRouted }: UpstreamTraits): Promise<string[] | undefined> {
+  const route = `/lora-adapters${routeQuery(model, isRouted)}`;
+  const adapters = await root.get(route, Adapters, AbortSignal.timeout(QUERY_TIMEOUT_MS)).catch(() => undefined);
+  return adapters?.flatMap(({ path, scale }) => (scale === 0 ? [] : `${path}:${scale}`));
 }
 
 /** Asks the server about its listed models. Ollama may load some of them for that. */

@@ -43,7 +43,7 @@ function createBackend(
   const http = createHttpClient(url, key);
   const ping = (signal: AbortSignal) => http.get('/models', ModelList, signal);
   const requests = upstreamRequests(
-    { host, ping, http, root: createHttpClient(rootOf(url), key), model, outages, onStall: onExit, onTemplate },
+    { host, ping, http, root: createHttpClient(rootOf(url), key), model, url, outages, onStall: onExit, onTemplate },
     traits,
   );
   function end(reason: string): void {

@@ -105,10 +105,22 @@ it.each([
     ]),
   ],
   ['base', json([])],
-  [undefined, json({}, 502)],
+  ['base', json({}, 502)],
 ])('reports the adapters of llama-server in the file %s', async (file, adapters) => {
   const { url } = await scriptedHttp({ '/v1/embeddings': json(VECTOR), ...at('/props')('/v1/base'), '/lora-adapters': adapters });
   expect((await embedder(url, { kind: 'llama-server' })())?.instance?.file).toBe(file);
+});
+
+it('waits for the adapters of a busy llama-server only once', async () => {
+  const replies: Record<string, Reply> = { '/v1/embeddings': json(VECTOR), ...at('/props')('/v1/base') };
+  replies['/lora-adapters'] = (response, call) => {
+    replies['/lora-adapters'] = () => {};
+    json([{ path: '/x/a.gguf', scale: 1 }])(response, call);
+  };
+  const { url, calls } = await scriptedHttp(replies);
+  const embed = embedder(url, { kind: 'llama-server' });
+  for (let n = 0; n < 4; n++) expect((await embed())?.instance?.file).toBe('base a.gguf:1');
+  expect(calls.filter((call) => JSON.stringify(call).includes('lora-adapters')).length).toBeLessThanOrEqual(2);
 });
 
 /** The signs of a request during which the server's path changes. */
