@@ -149,9 +149,9 @@ it('a work tree does not send the history of its excluded file, and an ordinary 
 });
 
 it.for(['', '--capture'])('git finds the repository above the project with "%s"', async (flags) => {
-  const { shell } = await home({ 'repo/p/a': '' });
+  const { shell } = await home({ 'repo/p/a': '', 'repo/.gitignore': 'results' });
   await shell('cd ../repo; git init -q; git add .; git -c user.name=A -c user.email=a@example.com commit -qm a; git tag v1');
-  const run = await shell(`cd ../repo/p; corpgrid run ${flags} -- sh -c 'git describe --tags || echo unknown'`);
+  const run = await shell(`cd ../repo/p; corpgrid run ${flags} -- sh -c 'git describe --tags --dirty || echo unknown'`);
   expect(run, run.stderr).toMatchObject({ code: 0, stdout: 'v1\n' });
 });
 
@@ -218,7 +218,7 @@ it('the advice for hidden files completes a move', async () => {
 it.for([
   ['echo 1 > patients.db', '--exclude patients.db', 'patients.db'],
   [`echo ${TOKEN.trim()} > settings.py`, '', 'settings.py'],
-  [`echo ${TOKEN.trim()} > .env; git add .; git commit -qm key; git rm -q .env`, '', '.env'],
+  [`echo ${TOKEN.trim()} > config.py; git add .; git commit -qm key; echo > config.py`, '', 'config.py'],
   [`echo ${TOKEN.trim()} > key; git add key; git rm -qf key`, '', 'object'],
   [`mkdir .deploy; echo ${TOKEN.trim()} > .deploy/vars.sh`, '', '.deploy/vars.sh'],
   [

@@ -40,9 +40,10 @@ export async function withConsent(files: CapturedFiles, misses: readonly Differe
   const home = base.disk.find(base.home)?.real ?? base.home;
   const packages = new Set(list.packages);
   const top = repositoryOf(workdir) ?? home;
-  // `confirmHistory` judges the repository that the project is in, unless that keeps the home folder.
+  // The repository around the project counts as the project, unless it keeps the home folder. `confirmHistory` judges what git stores.
   const isOfRepository = (location: string): boolean =>
-    pathBelow(top, home) === null && pathBelow(path.join(top, '.git'), location) !== null;
+    (pathBelow(top, home) === null && pathBelow(top, location) !== null) ||
+    /^[^.](?:(?!\/\.).)*\/\.git(\/|$)/.test(pathBelow(home, location) ?? '');
   function isPrivate(location: string): boolean {
     const name = pathBelow(home, location) ?? '';
     const isOfProject = pathBelow(workdir, location) !== null && pathBelow(workdir, home) === null;

@@ -1,13 +1,14 @@
 import { existsSync, readdirSync } from 'node:fs';
 import path from 'node:path';
 
+import { MIB } from '#contract/primitives.ts';
 import { ifPossible } from '#runtime/errors.ts';
 import { parentsOf } from '#runtime/files/relative-path.ts';
 import { readScan, writeScan } from '#runtime/files/scan-cache.ts';
 
 import { PATTERNS } from '../file-rules/patterns.ts';
-import { isPackageSource, isSecretFile, isSecretName, START_BYTES } from '../file-rules/secrets.ts';
-import { askGit } from '../pack/workdir/user-setup.ts';
+import { isPackageSource, isSecretFile, isSecretName, START_BYTES, textOf } from '../file-rules/secrets.ts';
+import { askGit, runGit } from '../pack/workdir/user-setup.ts';
 import type { CaptureBase } from './capture-base.ts';
 import { cacheName } from './capture-list.ts';
 
@@ -20,8 +21,18 @@ const CHANGES = ['-m', '--root', '--no-renames', '--no-show-signature', '--forma
 const VERSION = /([\da-f]{40,64}) (?:[AMT]\0|\d\t)([^\0]+)/g;
 const LOOSE = /(?<!lfs)[/\\]objects[/\\]([\da-f]{2})[/\\]([\da-f]+)$/;
 
-/** `isSecret` is judged only if the path looks secret. */
-type Version = readonly [object: string, name: string, isSecret: boolean];
+/** A larger file is read only if its name looks secret. */
+const MAX_READ_BYTES = 4 * MIB;
+const BATCH_BYTES = 64 * MIB;
+
+type Version = readonly [object: string, name: string];
+
+interface History {
+  /** The newest commits and the packs. */
+  readonly state: string;
+  readonly versions: readonly Version[];
+  readonly secrets: readonly Version[];
+}
 
 const askIn = (repository: string, ...words: string[]): string | undefined => askGit(repository, '--git-dir=.', ...words);
 
@@ -38,61 +49,72 @@ function workTreeOf(repository: string, project: string): string {
   return path.resolve(repository, isOfProject ? top : askIn(repository, 'config', 'core.worktree')?.trimEnd() || '..');
 }
 
-function versionsOf(repository: string, listing: string): Version[] {
-  const found = new Map(Array.from(listing.matchAll(VERSION), ([, object = '', name = '']) => [object + name, { object, name }]));
-  return Array.from(found.values(), ({ object, name }) => {
-    const text = isSecretName(name) && !isPackageSource(name) ? askIn(repository, 'cat-file', 'blob', object) : undefined;
-    return [object, name, text !== undefined && isSecretFile(name, text.slice(0, START_BYTES))];
-  });
+function versionsOf(listing: string): Version[] {
+  const found = new Map(Array.from(listing.matchAll(VERSION), ([, object = '', name = '']) => [object + name, [object, name] as const]));
+  return [...found.values()];
 }
 
-/** The small files that were added but never committed. They have no names. */
-function unreachableIn(repository: string, committed: readonly Version[]): Version[] {
-  const known = new Set(committed.map(([object]) => object));
-  const all = askIn(repository, 'cat-file', '--batch-all-objects', '--batch-check', '--unordered') ?? '';
-  return Array.from(all.matchAll(/^(\w+) blob (\d+)$/gm)).flatMap(([, object = '', size]): Version[] => {
-    const text = known.has(object) || Number(size) > START_BYTES ? undefined : askIn(repository, 'cat-file', 'blob', object);
-    return text !== undefined && isSecretFile('', text) ? [[object, `object ${object.slice(0, 10)}`, true]] : [];
-  });
+/** Those of these versions that look secret. Undefined if git cannot read them. */
+function secretsAmong(repository: string, versions: readonly Version[], sizes: ReadonlyMap<string, number>): Version[] | undefined {
+  const isRead = ([object, name]: Version): boolean =>
+    sizes.has(object) && !isPackageSource(name) && ((sizes.get(object) ?? 0) <= MAX_READ_BYTES || isSecretName(name));
+  let total = 0;
+  const batches = Map.groupBy(versions.filter(isRead), ([object]) => Math.floor((total += sizes.get(object) ?? 0) / BATCH_BYTES));
+  const secrets: Version[] = [];
+  for (const batch of batches.values()) {
+    const bytes = runGit(repository, ['--git-dir=.', 'cat-file', '--batch'], batch.map(([object]) => `${object}\n`).join(''));
+    if (bytes === undefined) return undefined;
+    let end = -1;
+    for (const [object, name] of batch) {
+      // Each has a line with its name and size, its contents, and a line break.
+      const start = bytes.indexOf('\n', end + 1) + 1;
+      end = start + (sizes.get(object) ?? 0);
+      if (isSecretFile(name, textOf(bytes.subarray(start, Math.min(end, start + START_BYTES))))) secrets.push([object, name]);
+    }
+  }
+  return secrets;
 }
 
-/** The files of all commits. Undefined if git cannot list them. */
-function committedIn(repository: string): Version[] | undefined {
-  const scan = cacheName('history', repository, PATTERNS);
-  const packs = ifPossible(() => readdirSync(path.join(repository, 'objects/pack')).join());
-  const tips = askIn(repository, 'rev-list', '--no-walk', ...ALL_COMMITS);
-  const known = ifPossible(() => JSON.parse(readScan(scan) ?? '') as { tips: string; packs?: string; versions: Version[] });
-  if (known?.tips === tips && known?.packs === packs) return known?.versions;
-  const listing = tips === undefined ? undefined : askIn(repository, 'log', ...ALL_COMMITS, ...CHANGES);
-  if (listing === undefined) return undefined;
-  const committed = versionsOf(repository, listing);
-  const versions = [...committed, ...unreachableIn(repository, committed)];
-  writeScan(scan, JSON.stringify({ tips, packs, versions }));
-  return versions;
+/** Undefined if git cannot list it. Each version is read once. */
+function historyOf(repository: string): History | undefined {
+  const scan = cacheName('git history', repository, PATTERNS);
+  const packs = ifPossible(() => readdirSync(path.join(repository, 'objects/pack')));
+  const state = JSON.stringify([askIn(repository, 'rev-list', '--no-walk', ...ALL_COMMITS), packs]);
+  const earlier = ifPossible(() => JSON.parse(readScan(scan) ?? '') as History);
+  if (earlier?.state === state) return earlier;
+  const changes = askIn(repository, 'log', ...ALL_COMMITS, ...CHANGES);
+  const objects = askIn(repository, 'cat-file', '--batch-all-objects', '--batch-check', '--unordered');
+  if (changes === undefined || objects === undefined) return undefined;
+  const sizes = new Map(Array.from(objects.matchAll(/^(\w+) blob (\d+)$/gm), ([, object = '', size]) => [object, Number(size)]));
+  const committed = versionsOf(changes).filter(([object]) => sizes.has(object));
+  const named = new Set(committed.map(([object]) => object));
+  // Files that were added but never committed have no names.
+  const versions = committed.concat([...sizes.keys()].filter((id) => !named.has(id)).map((id) => [id, `object ${id.slice(0, 10)}`]));
+  const known = new Set(earlier?.versions.map(String));
+  const added = secretsAmong(
+    repository,
+    versions.filter((each) => !known.has(String(each))),
+    sizes,
+  );
+  if (added === undefined) return undefined;
+  const history = { state, versions, secrets: [...(earlier?.secrets.filter(([object]) => sizes.has(object)) ?? []), ...added] };
+  writeScan(scan, JSON.stringify(history));
+  return history;
 }
 
 /** The local paths of the excluded and secret-looking files in these files of a repository's objects. Undefined if they are unknown. */
-export function withheldIn(
-  repository: string,
-  files: readonly string[],
-  { workdir, disk, secrets, sent }: CaptureBase,
-): string[] | undefined {
+export function withheldIn(repository: string, files: readonly string[], { workdir, disk, secrets }: CaptureBase): string[] | undefined {
   const top = workTreeOf(repository, workdir);
-  const committed = committedIn(repository);
-  if (committed === undefined) return undefined;
+  const history = historyOf(repository);
+  if (history === undefined) return undefined;
   const loose = new Set(files.map((location) => LOOSE.exec(location)?.slice(1).join('')));
   const hasPack = loose.has(undefined);
-  const all = [...committed, ...versionsOf(repository, askGit(top, 'ls-files', '--stage', '-z') ?? '')];
-  const byPath = Map.groupBy(
-    all.filter(([object]) => hasPack || loose.has(object)),
-    ([, name]) => path.join(top, name),
-  );
-  function isWithheld(location: string): boolean {
-    if (disk.excluded.has(location)) return true;
-    if (secrets.isNamed(location)) return false;
-    return byPath.get(location)?.some(([, , isSecret]) => isSecret) === true || (!sent.has(location) && secrets.hasAt(location));
-  }
+  const locationsOf = (versions: readonly Version[]): Set<string> =>
+    new Set(versions.flatMap(([object, name]) => (hasPack || loose.has(object) ? path.join(top, name) : [])));
+  const all = locationsOf([...history.versions, ...history.secrets, ...versionsOf(askGit(top, 'ls-files', '--stage', '-z') ?? '')]);
+  const secret = locationsOf(history.secrets);
+  const isWithheld = (location: string): boolean => disk.excluded.has(location) || (secret.has(location) && !secrets.isNamed(location));
   const outermost = (location: string): string =>
     parentsOf(location).find((each) => each.length > top.length && disk.excluded.has(each)) ?? location;
-  return [...new Set([...byPath.keys()].filter(isWithheld).map(outermost))];
+  return [...new Set([...all].filter(isWithheld).map(outermost))];
 }

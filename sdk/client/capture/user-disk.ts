@@ -47,6 +47,7 @@ export class UserDisk extends LocalDisk {
   /** Whether this run writes to this path of the project, or it is in the CLI's cache. Neither is captured. */
   isWrittenByCli(location: string): boolean {
     const folder = path.dirname(location);
+    if (path.basename(location) === REPLACED_FOLDER) return true;
     return this.#written.has(location) || (folder !== location && this.isWrittenByCli(folder));
   }
 

@@ -26,11 +26,15 @@ export function isPersonalFolder(folder: string): boolean {
 }
 
 /** Undefined if git is not installed, or fails. */
-export function askGit(folder: string, ...words: string[]): string | undefined {
+export function runGit(folder: string, words: readonly string[], input = ''): Buffer | undefined {
   // In a hook, these variables name another repository. A file system monitor is a program that the repository chooses.
   const env = { ...process.env, GIT_DIR: undefined, GIT_WORK_TREE: undefined, GIT_INDEX_FILE: undefined, GIT_NO_LAZY_FETCH: '1' };
   const argv = ['-C', folder, '-c', 'core.fsmonitor=', ...words];
-  return ifPossible(() => execFileSync('git', argv, { env, encoding: 'utf8', stdio: 'pipe', maxBuffer: Infinity }));
+  return ifPossible(() => execFileSync('git', argv, { env, input, stdio: 'pipe', maxBuffer: Infinity }));
+}
+
+export function askGit(folder: string, ...words: string[]): string | undefined {
+  return runGit(folder, words)?.toString();
 }
 
 /** The files with the ignore rules of a whole repository, weakest first. `isLinked`: its `.git` is a file, as in a worktree. */
