@@ -196,6 +196,13 @@ it('an input may be a file that an earlier repair has sent', async () => {
   expect(run, run.stderr).toMatchObject({ code: 0, stdout: '11' });
 });
 
+it('keeps equal times equal for a shard’s own file and a shared one', async () => {
+  const { shell } = await home({});
+  await shell('touch -d @1800000000.123456950 a.txt a.gz');
+  const run = await shell("corpgrid run --each a.txt -- sh -c 'stat -c %.9Y {file} a.gz | uniq | wc -l'");
+  expect(run, run.stderr).toMatchObject({ code: 0, stdout: '1\n' });
+});
+
 it('gives no file a later time than it has', async () => {
   const { shell } = await home({});
   const fractions = ['000000000', '123455020', '123456300', '123456700', '123456950', '999999950'];

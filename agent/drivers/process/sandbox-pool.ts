@@ -129,7 +129,7 @@ function createOpener(
       ...boundsOf(request, limits),
       ...optionsOf(request),
       ...(bind && (sandbox.bindsInPlace === true ? { reads: [bind.source] } : { binds: [bind] })),
-      ...(python.length > 0 && { binds: pythonBinds(python).concat(bind ?? []) }),
+      ...(python.length > 0 && { binds: pythonBinds(python, request.process?.environment).concat(bind ?? []) }),
       ...(seesMachine && { software: await listSoftware?.(), settings: await settings?.current() }),
       entries,
       overlay,

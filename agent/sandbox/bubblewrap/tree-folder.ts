@@ -1,4 +1,4 @@
-import { chmodSync, linkSync, lstatSync, mkdirSync, statSync, unlinkSync } from 'node:fs';
+import { chmodSync, linkSync, lstatSync, mkdirSync, readdirSync, statSync, unlinkSync } from 'node:fs';
 import { chmod, lchown, mkdir, mkdtemp, readdir, realpath, stat, writeFile } from 'node:fs/promises';
 import { devNull } from 'node:os';
 import path from 'node:path';
@@ -7,6 +7,7 @@ import { shareEventLoop } from '#runtime/files/small-files.ts';
 
 import { supervisorText } from '../calls/supervisor-text.ts';
 import {
+  type Bind,
   bringsSystem,
   CHECKPOINT_PATH,
   type GENERATED_ETC,
@@ -202,12 +203,7 @@ async function populate(
     writeMachineView(at('machine'), { cores, memoryBytes }, gpus !== undefined),
     isWatched === true && !bringsSystem(options) ? await localeMounts(at('locales')) : [],
     ...layers.map((layer) => ['--ro-bind', layer, layerPath(layer)]),
-    ...binds.map(({ source, target, isWritable }) => [
-      ...foldersAbove(target).flatMap((folder) => ['--dir', folder]),
-      isWritable === true ? '--bind' : '--ro-bind',
-      source,
-      target,
-    ]),
+    ...binds.map(bindOptions),
     program === undefined ? [] : ['--ro-bind', program, PROGRAM_PATH],
     checkpointFolder === undefined ? [] : ['--bind', checkpointFolder, CHECKPOINT_PATH],
     homeFolder === undefined ? [] : ['--bind', homeFolder, HOME_PATH],
@@ -274,4 +270,13 @@ async function letJobRead(layer: string): Promise<void> {
     if (!entry.isSymbolicLink()) await shareEventLoop().then(() => makeReadable(location));
   }
   await chmod(layer, 0o755);
+}
+
+function bindOptions({ source, target, isWritable, added }: Bind): string[] {
+  const above = foldersAbove(target).flatMap((folder) => ['--dir', folder]);
+  if (added === undefined) return [...above, isWritable === true ? '--bind' : '--ro-bind', source, target];
+  // A read-only folder has no room for a mount point, so each of its entries is mounted in a new one.
+  const entries = { ...Object.fromEntries(readdirSync(source).map((name) => [name, path.join(source, name)])), ...added };
+  const mounts = Object.entries(entries).flatMap(([name, from]) => ['--ro-bind', from, `${target}/${name}`]);
+  return [...above, '--tmpfs', target, ...mounts, '--remount-ro', target];
 }

@@ -179,6 +179,9 @@ export class ShardChecker {
     const exclusion = this.disk.excluded.matchOf(named);
     const isDoubtful = exclusion === 'name' && kind === 'missing' && counts(named, this.#origin, this.#home);
     if (exclusion !== undefined) return isDoubtful && this.disk.find(named) !== undefined ? differenceAt('excluded', named) : undefined;
+    // A script that names a program of the active environment, or activates it, needs that environment itself.
+    const isReplaced = !this.#origin.hasSystem && this.#origin.replaced?.some((prefix) => pathBelow(path.join(prefix, 'bin'), named));
+    if (isReplaced && kind === 'missing' && this.disk.find(named) !== undefined) return differenceAt('software', named);
     const inProject =
       ['missing', 'unsent'].includes(kind) && this.disk.find(named) && this.#secrets.hasAt(named) ? this.#nameInProject(named) : undefined;
     if (inProject !== undefined) return differenceAt('secret', inProject);

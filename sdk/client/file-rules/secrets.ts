@@ -29,6 +29,8 @@ const TOKEN_MARKS = ['_', 'glpat-', 'xox', 'pypi-', 'sk-', 'AKIA', 'ASIA', 'AIza
 const TEMPLATE = /\benv(\.\w+)?\.(example|sample|template|dist)$/i;
 const PLACEHOLDER =
   /= *["']?((change|replace)[-_ ]?(me|this)|your([-_ ][a-z]+\d?)+|<[a-z_ -]+>|[a-z_-]{0,8}(x{3,}|\.{3})|[\w+]+:\/\/\w+:pass(word)?@[\w.:/-]+|todo|example|secret|password)["']?(?= *$| +#)/gim;
+/** A line of an `.npmrc` that can hold no credential: a switch, or a comment of plain words. */
+const NPM_SWITCH = /^([a-z-]+ *= *(true|false)|[#;][a-z ,.-]*)? *$/i;
 /** A long word with a letter and a digit. */
 const KEY_LIKE = /(?=[\w+/=-]{0,15}\d)(?=[\w+/=-]{0,15}[a-z])[\w+/=-]{16}/i;
 const SETTING_MARKS = [':', '=', '<'];
@@ -77,6 +79,7 @@ export function isSecretFile(path: string, given: string, isExecutable = false):
   const parts = path.split('/');
   const name = parts.at(-1) ?? '';
   const has = (mark: string): boolean => start.includes(mark);
+  if (name === '.npmrc' && start !== '' && start.length < 4096 && start.split(/\r?\n/).every((line) => NPM_SWITCH.test(line))) return false;
   if (CREDENTIAL_FILE.test(path) || PRIVATE_KEY.test(start)) return true;
   const isHidden = name.startsWith('.');
   if (VARIABLES_FILE.test(name) ? hasSecretVariable(start, isHidden) : isHidden && isSecretPath(name)) return true;

@@ -116,19 +116,22 @@ async function describe(
 function siteCustomization(importRoots: readonly string[]): string {
   return `import os, site, sys, sysconfig
 here = os.path.dirname(__file__)
-project = os.environ.get("CORPGRID_PYTHON_PROJECT", os.path.dirname(here))
+is_moved = os.path.basename(here) != "${PROJECT_FOLDER}"
+here, project = ("/corpgrid/python", os.environ.get("CORPGRID_PYTHON_PROJECT", "/work")) if is_moved else (here, os.path.dirname(here))
 packages = os.path.join(here, "packages")
-built = sysconfig.get_path("purelib")
-at = sys.path.index(built) if built in sys.path else len(sys.path)
-sys.path[at:at] = [packages] + [os.path.normpath(os.path.join(project, root)) for root in ${JSON.stringify(importRoots)}]
-if "CORPGRID_PYTHON_PROJECT" in os.environ:
+if is_moved:
     # The packages are read-only, so each process of a shard would compile them again.
     from importlib import _bootstrap_external as loading
     def cache_from_source(path, *args, usual=loading.cache_from_source, **options):
         return ("/tmp/.corpgrid-bytecode" if str(path).startswith(packages) else "") + usual(path, *args, **options)
     loading.cache_from_source = cache_from_source
-site.addsitedir(packages)
-os.environ.setdefault("JUPYTER_PATH", os.path.join(here, "share", "jupyter"))
+# The machine's own Python does not have the packages of the user's environment.
+if not is_moved or sys.prefix == "${ENVIRONMENT_PATH}":
+    built = sysconfig.get_path("purelib")
+    at = sys.path.index(built) if built in sys.path else len(sys.path)
+    sys.path[at:at] = [packages] + [os.path.normpath(os.path.join(project, root)) for root in ${JSON.stringify(importRoots)}]
+    site.addsitedir(packages)
+    os.environ.setdefault("JUPYTER_PATH", os.path.join(here, "share", "jupyter"))
 `;
 }
 
@@ -166,7 +169,11 @@ async function reproduce(packing: Packing, job: FileWork, active: ActiveEnvironm
     request,
     replaces: active.prefix,
     bundles,
-    variables: { ...env, ...(bundles.length > 0 && projectVariables(packing, env, [], { hasFiles: true, hasCommands: true })) },
+    variables: {
+      ...(active.prefix === variables['VIRTUAL_ENV'] && { VIRTUAL_ENV: ENVIRONMENT_PATH }),
+      ...env,
+      ...(bundles.length > 0 && projectVariables(packing, env, [], { hasFiles: true, hasCommands: true })),
+    },
     changes: {
       run: typeof run === 'string' ? rewritten(run) : run?.map(rewritten),
       constraints: Constraints.parse({ ...constraints, arch: [arch] }),

@@ -33,8 +33,9 @@ function microsecondsOf(ms: number, location: string | undefined): number {
 }
 
 function listOf(times: Packing['times'], files: readonly FoundFile[]): PackedObject | undefined {
-  const locations = new Map(files.map(({ path, location }) => [path, location]));
-  const pairs = [...times].sort(([a], [b]) => comparePaths(a, b)).map(([path, ms]) => [path, microsecondsOf(ms, locations.get(path))]);
+  // By their times, so that equal times stay equal.
+  const locations = new Map(files.map(({ modifiedMs, location }) => [modifiedMs, location]));
+  const pairs = [...times].sort(([a], [b]) => comparePaths(a, b)).map(([path, ms]) => [path, microsecondsOf(ms, locations.get(ms))]);
   const list = Buffer.from(JSON.stringify(pairs));
   const listing = encodeListing([{ type: 'file', path: FILE_TIMES_NAME, size: list.length, sha256: sha256Of(list), executable: false }]);
   return listing.length + list.length > MAX_FILE_TIMES_BYTES ? undefined : bytesObject(Buffer.concat([listing, list]));

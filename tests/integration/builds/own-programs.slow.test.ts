@@ -101,9 +101,16 @@ describe('an active environment', () => {
           'import os, rates, sys\nprint(rates.RATE, os.path.exists(rates.__spec__.cached), os.listdir(), *[open(n).read() for n in sys.argv[1:]])',
       };
       const runs = ['python list.py', 'python list.py ../n'].map((command) => `corpgrid run --apply -- ${command}`);
-      const { stdout, stderr } = await inHome(files, ['umask 077', ACTIVATE, ...runs].join('; '));
+      const { stdout, stderr } = await inHome(files, ['umask 077; unset PYTHONDONTWRITEBYTECODE', ACTIVATE, ...runs].join('; '));
       expect(stdout).toBe("19 True ['list.py']\n19 True ['list.py'] 7\n");
       expect(stderr).not.toMatch(/warning:|deleted/);
+    });
+
+    it('keeps its packages if a script replaces PYTHONPATH or activates it, and gives them to no other Python', async () => {
+      const files = { ...TAX, 'project/again.sh': 'set -e; . ~/venv/bin/activate; python tax.py' };
+      const script = 'python tax.py; PYTHONPATH=src python tax.py; python -I tax.py; /usr/bin/python3 tax.py; test -n "$VIRTUAL_ENV"';
+      const { stdout, stderr } = await inHome(files, `${ACTIVATE}; corpgrid run -- sh -c '${script}'; corpgrid run -- sh again.sh`);
+      expect(stdout, stderr).toBe('119\n119\n119\n100\n119\n');
     });
 
     it('builds a conda environment without Python, and fails if the build does', async () => {

@@ -75,6 +75,8 @@ it.each([
   ['.env.example', 'DB=postgresql+psycopg://user:password@localhost/db\n', false],
   ['.env.example', 'DB_PASSWORD=hunter2\n', true],
   ['.env', 'DB_PASSWORD=changeme\n', true],
+  ['.npmrc', '# Pin versions.\nsave-exact=true\n', false],
+  ['.npmrc', 'save-exact=true\n//example.org/:_authToken=abc\n', true],
   ['repo/.git/config', '[http]\n\textraheader = AUTHORIZATION: basic eC1h\n', true],
 ])('judges %s with %j', (name, text, expected) => {
   expect(isSecretFile(name, text)).toBe(expected);
