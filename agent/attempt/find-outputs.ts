@@ -311,6 +311,8 @@ class OutputFinder {
     if (resolved.kind === 'none') {
       // Without patterns, the link through which it leaves is an input, or is refused itself.
       if (isPortable && (resolved.isMissing || patterns === undefined) && !this.#literals.has(name)) return this.#keepLink(place, target);
+      if (isOnWay && !resolved.isMissing && captured !== undefined)
+        return this.#refuse(name, `is a symbolic link that ${resolved.problem}`, 'write to a folder, or name your link with --input');
       if (!isWanted(place)) return;
       // The command has moved or staged one of the files behind its own links.
       const end = captured?.ends?.endOf(real, written);

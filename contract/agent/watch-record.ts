@@ -57,7 +57,7 @@ export const OBSERVATION_KINDS = [
   /** The command has deleted or changed an input, and has written a file that its result leaves out. The subject is empty. */
   'discarded',
   /**
-   * Why the record lacks something: `bound`, `device` if a hard link could not cross the working directory's top, `hidden` if a process forbade the reading of its memory, `name` if a path cannot be reported,
+   * Why the record lacks something: `bound`, `device` or `repository` if a program or git stopped at the working directory's top, `hidden` if a process forbade the reading of its memory, `name` if a path cannot be reported,
    * `resumed` if the attempt started from a checkpoint, or `link` if the sandbox could not create the links to the shard's own files.
    */
   'incomplete',

@@ -87,7 +87,7 @@ export const CaptureIndex = z.object({
   absent: z.array(z.string()),
   /** The links whose targets the bundles have in another form, with their real targets. The stand-in of a link has the target `STAND_INS`. */
   links: z.array(z.tuple([z.string(), z.string().regex(/^[^\0]{1,1024}$/)])),
-  /** Some stand-ins of the working directory, with their sizes, times in ms and modes. A command may ask for those of a secret, which no repair can send. */
+  /** Some stand-ins, by their paths from the working directory or the root, with their sizes, times in ms and modes. A command may ask for those of a secret, which no repair can send. */
   attributes: z
     .array(z.tuple([z.string().regex(/^[^\0]+$/), z.number().int().nonnegative(), z.number().int(), z.number().int()]))
     .optional(),

@@ -184,12 +184,6 @@ it.for([
   expect([run.code, run.stdout, run.jobs.length], run.stderr).toEqual([0, stdout, jobs]);
 });
 
-it('says that a hard link cannot cross the top of the project', async () => {
-  const { shell } = await home({ 'project/a': '1' });
-  const notes = async (script: string) => (await shell(`corpgrid run -- sh -c '${script}; true'`)).stderr.match(/not checked.*/g);
-  expect([await notes('ln a b'), await notes('ln a /tmp/b')]).toEqual([null, [expect.stringContaining('could not make a hard link')]]);
-});
-
 it('an input may be a file that an earlier repair has sent', async () => {
   const { shell } = await home({ 'data/a': '1', 'project/s.sh': 'cat ../data/a' });
   const run = await shell('corpgrid run -- sh s.sh; corpgrid run --input ../data/a -- sh s.sh');

@@ -73,7 +73,7 @@ export function checksOf(borrowed: BorrowedSandbox, { process }: PreparedAttempt
     home,
     project: surroundingsOf(view.workdir),
     ownPath,
-    attributes: (borrowed.captured?.attributes ?? []).map(([name, ...others]) => [`${work}/${name}`, ...others]),
+    attributes: (borrowed.captured?.attributes ?? []).map(([name, ...others]) => [path.resolve(work, name), ...others]),
     hasUnsentInput: view.hasUnsentInput === true,
     inputType: view.inputType ?? '',
     inputBytes: view.inputBytes ?? 0,

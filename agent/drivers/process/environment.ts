@@ -136,7 +136,7 @@ export function environmentOf(
   if (tree.places !== undefined) {
     const variables = relocated({ PATH: `${ENVIRONMENT_PATH}/bin`, ...process?.environment?.variables }, tree.places);
     const PATH = [variables['PATH'], start['PATH']].join(nodePath.delimiter);
-    const lists = Object.entries(given).filter(([name]) => name === 'PATH' || name === 'PYTHONPATH');
+    const lists = Object.entries(given).filter(([name]) => ['PATH', 'PYTHONPATH', 'VIRTUAL_ENV'].includes(name));
     settings = withSettings(settings, { ...variables, PATH });
     own = withDriverLibraries({ ...user, ...variables }, gpus);
     given = { ...given, ...relocated(Object.fromEntries(lists), tree.places, PATH) };

@@ -67,6 +67,7 @@ sub use_path {
   return 1, 'system' if $is_checked && !check_name($pid, $path, $how);
   my ($type, $real, @rest) = resolve($pid, $path, $follows || $path =~ m{/\.?\z}) or return 1;
   check_end($path, $use, $how, $type, $real) if $is_checked;
+  tell_use('incomplete', 'repository') if $is_checked && $type eq 'missing' && $real eq "$work/.git" && is_bounded_git($pid);
   if ($type eq 'file') {
     return $real =~ $OF_MACHINE || is_own($real) || $on_file->($use, $real), $type, $real;
   }
@@ -145,6 +146,14 @@ sub crosses_project {
   return contents("/proc/$pid/comm") =~ /^(?:ln|cp)$/ && 1 == grep { in_work((resolve($pid, $_, 0))[1]) } @paths;
 }
 
+sub is_bounded_git { contents("/proc/$_[0]/comm") eq "git\n" && contents("/proc/$_[0]/environ") !~ /GIT_DISCOVERY_ACROSS_FILESYSTEM=/ }
+
+# Whether a process that lists the folder above the project would skip the project.
+sub skips_project {
+  my ($pid, $folder) = @_;
+  return $folder eq $work =~ s{/[^/]*\z}{}r && contents("/proc/$pid/cmdline") =~ /\0(?:-xdev|-mount|--one-file-system)\0|^(?:du|cp|rsync)\0(?:.*\0)?-\w*x/s;
+}
+
 sub move_captured {
   my ($pid, $has_folder) = @_;
   my ($from, @rest) = take_path(@_) or return;
@@ -179,6 +188,7 @@ my %CAPTURE_HANDLERS = (
   list => sub {
     my $link = folder_link($_[0], $_[2]);
     my $folder = readlink $link // return;
+    tell_use('incomplete', 'device') if $is_checked && skips_project($_[0], $folder);
     return if $made{$folder} || $told{"listed $folder"};
     return tell_use('listed', $folder) unless in_work($folder) && is_python($_[0]);
     return unless defined flags_at_start($link);

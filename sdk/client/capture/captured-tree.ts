@@ -4,6 +4,7 @@ import path from 'node:path';
 import { CAPTURED_ROOT, RESERVED_PATH } from '#contract/environments/capture.ts';
 import { belongsToMachine } from '#contract/environments/machine-paths.ts';
 import { GridError, ifPossible } from '#runtime/errors.ts';
+import { literalStartOf } from '#runtime/files/glob.ts';
 import { linkProblem, parentsOf } from '#runtime/files/relative-path.ts';
 
 import { SystemTree } from '../installed/system-tree.ts';
@@ -66,7 +67,11 @@ export async function selectFiles(
     if (packing.isPauseDue) await packing.pause();
   }
   const unsent = placed.filter((input) => !tree.has(disk.find(input)?.real ?? input));
-  for (const link of [...copied, ...unsent.flatMap(linksTo)]) tree.links.delete(link);
+  // The first upload has a folder in the place of a link that only leads to outputs.
+  const isEmpty = (link: string): boolean =>
+    ![...tree.files.keys()].some((file) => pathBelow(disk.find(link)?.real ?? link, file) !== null);
+  const ofOutputs = (job.outputs ?? []).flatMap((pattern) => linksTo(path.join(capture.workdir, literalStartOf(pattern)))).filter(isEmpty);
+  for (const link of [...copied, ...(isCapturedInAdvance(job) ? [] : ofOutputs), ...unsent.flatMap(linksTo)]) tree.links.delete(link);
   return tree;
 }
 

@@ -17,6 +17,7 @@ import { counts } from '../missed/counted-paths.ts';
 import { isProgramPath, mayAnswer, programOnPath, systemModules } from '../missed/local-system.ts';
 import { UsedSources } from '../missed/used-sources.ts';
 import { pathBelow } from '../pack/find-inputs.ts';
+import { repositoryOf } from '../pack/git-ignore.ts';
 import type { JobOrigin } from '../pack/job-origin.ts';
 import { appliedOf, productsIn } from '../sessions/applied-record.ts';
 import { type CheckedShard, type Difference, isRemarkable, REPAIRABLE } from './checked-shard.ts';
@@ -107,7 +108,10 @@ export class ShardChecker {
     ];
     const isRepairable = ({ kind }: Difference): boolean => REPAIRABLE.some((each) => each === kind);
     const isRecorded = failed || counted.some((record) => record.device === device);
-    const incomplete = observations.find(([kind]) => kind === 'incomplete')?.[1] ?? UNCOMPARED.find((gap) => found.has(gap));
+    const { root, scope } = this.#origin;
+    const matters = (gap: string): boolean => gap !== 'repository' || (scope !== 'project' && repositoryOf(path.dirname(root)) !== null);
+    const incomplete =
+      observations.find(([kind, gap]) => kind === 'incomplete' && matters(gap))?.[1] ?? UNCOMPARED.find((gap) => found.has(gap));
     return {
       shard,
       seconds,
@@ -180,7 +184,8 @@ export class ShardChecker {
     const isDoubtful = exclusion === 'name' && kind === 'missing' && counts(named, this.#origin, this.#home);
     if (exclusion !== undefined) return isDoubtful && this.disk.find(named) !== undefined ? differenceAt('excluded', named) : undefined;
     // A script that names a program of the active environment, or activates it, needs that environment itself.
-    const isReplaced = !this.#origin.hasSystem && this.#origin.replaced?.some((prefix) => pathBelow(path.join(prefix, 'bin'), named));
+    const [built] = scope === 'user' && !this.#origin.hasSystem ? (this.#origin.replaced ?? []) : [];
+    const isReplaced = built !== undefined && pathBelow(path.join(built, 'bin'), named);
     if (isReplaced && kind === 'missing' && this.disk.find(named) !== undefined) return differenceAt('software', named);
     const inProject =
       ['missing', 'unsent'].includes(kind) && this.disk.find(named) && this.#secrets.hasAt(named) ? this.#nameInProject(named) : undefined;

@@ -15,11 +15,12 @@ import type { UserDisk } from './user-disk.ts';
 
 const GAPS: Readonly<Record<string, string>> = {
   bound: 'used too many paths',
-  device: 'could not make a hard link into or out of the project; use ln -s or cp',
+  device: 'made a hard link or a search that cannot cross the top of the project, which is a file system of its own',
   hidden: 'had a process that could not be watched',
   link: 'had a copy of its input in place of a link',
   name: 'used a path that cannot be reported',
   remote: 'looked for a path on one of your network drives',
+  repository: 'ran git without GIT_DISCOVERY_ACROSS_FILESYSTEM=1, so it could not find the repository above the project',
   resumed: 'continued from a checkpoint',
   saved: 'lacked a file that has been saved since the submission',
   silent: 'read a standard input that is open but has no data yet; --stdin waits for its end',

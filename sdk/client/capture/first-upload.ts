@@ -120,10 +120,13 @@ export async function firstUploadOf(given: GivenUpload): Promise<FirstUpload> {
   return { ...given, disk, hidesDownloads, sent, others: new Set(others), shardFolders, ownFiles: [...shared, ...shardFiles] };
 }
 
-/** The active environment that the grid has built, and the Python from which it was made. */
+/** The active environment that the grid has built, then any other, and the Pythons from which they were made. */
 export function builtPrefixes({ packing, environment }: FirstUpload): string[] {
   const { VIRTUAL_ENV, CONDA_PREFIX } = packing.options.variables ?? {};
-  const prefixes = environment?.changes === undefined ? [] : [VIRTUAL_ENV, CONDA_PREFIX].flatMap((prefix) => prefix || []);
+  const prefixes =
+    environment?.changes === undefined
+      ? []
+      : [...new Set([environment.replaces, VIRTUAL_ENV, CONDA_PREFIX])].flatMap((prefix) => prefix || []);
   const real = (location: string): string[] => ifPossible(() => [realpathSync(location)]) ?? [];
   const bases = prefixes.flatMap((prefix) => real(`${prefix}/bin/python`)).map((python) => path.resolve(python, '../..'));
   return [...prefixes.flatMap(real), ...bases].filter((folder) => sharedReason(folder) === undefined);

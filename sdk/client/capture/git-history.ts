@@ -28,7 +28,7 @@ const BATCH_BYTES = 64 * MIB;
 type Version = readonly [object: string, name: string];
 
 interface History {
-  /** The newest commits and the packs. */
+  /** A digest of the newest commits, the packs and the index. */
   readonly state: string;
   readonly versions: readonly Version[];
   readonly secrets: readonly Version[];
@@ -76,19 +76,19 @@ function secretsAmong(repository: string, versions: readonly Version[], sizes: R
 }
 
 /** Undefined if git cannot list it. Each version is read once. */
-function historyOf(repository: string): History | undefined {
+function historyOf(repository: string, staged: string): History | undefined {
   const scan = cacheName('git history', repository, PATTERNS);
   const packs = ifPossible(() => readdirSync(path.join(repository, 'objects/pack')));
-  const state = JSON.stringify([askIn(repository, 'rev-list', '--no-walk', ...ALL_COMMITS), packs]);
+  const state = cacheName(askIn(repository, 'rev-list', '--no-walk', ...ALL_COMMITS), packs, staged);
   const earlier = ifPossible(() => JSON.parse(readScan(scan) ?? '') as History);
   if (earlier?.state === state) return earlier;
   const changes = askIn(repository, 'log', ...ALL_COMMITS, ...CHANGES);
   const objects = askIn(repository, 'cat-file', '--batch-all-objects', '--batch-check', '--unordered');
   if (changes === undefined || objects === undefined) return undefined;
   const sizes = new Map(Array.from(objects.matchAll(/^(\w+) blob (\d+)$/gm), ([, object = '', size]) => [object, Number(size)]));
-  const committed = versionsOf(changes).filter(([object]) => sizes.has(object));
+  const committed = versionsOf(`${changes}\0${staged}`).filter(([object]) => sizes.has(object));
   const named = new Set(committed.map(([object]) => object));
-  // Files that were added but never committed have no names.
+  // Files that were added and then dropped have no names.
   const versions = committed.concat([...sizes.keys()].filter((id) => !named.has(id)).map((id) => [id, `object ${id.slice(0, 10)}`]));
   const known = new Set(earlier?.versions.map(String));
   const added = secretsAmong(
@@ -105,13 +105,13 @@ function historyOf(repository: string): History | undefined {
 /** The local paths of the excluded and secret-looking files in these files of a repository's objects. Undefined if they are unknown. */
 export function withheldIn(repository: string, files: readonly string[], { workdir, disk, secrets }: CaptureBase): string[] | undefined {
   const top = workTreeOf(repository, workdir);
-  const history = historyOf(repository);
+  const history = historyOf(repository, askGit(top, 'ls-files', '--stage', '-z') ?? '');
   if (history === undefined) return undefined;
   const loose = new Set(files.map((location) => LOOSE.exec(location)?.slice(1).join('')));
   const hasPack = loose.has(undefined);
   const locationsOf = (versions: readonly Version[]): Set<string> =>
     new Set(versions.flatMap(([object, name]) => (hasPack || loose.has(object) ? path.join(top, name) : [])));
-  const all = locationsOf([...history.versions, ...history.secrets, ...versionsOf(askGit(top, 'ls-files', '--stage', '-z') ?? '')]);
+  const all = locationsOf([...history.versions, ...history.secrets]);
   const secret = locationsOf(history.secrets);
   const isWithheld = (location: string): boolean => disk.excluded.has(location) || (secret.has(location) && !secrets.isNamed(location));
   const outermost = (location: string): string =>

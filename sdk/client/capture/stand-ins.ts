@@ -8,7 +8,7 @@ import type { Entry } from '#runtime/files/file-entry.ts';
 import { encodeListing, MAX_FILE_SET_ENTRIES, sortEntries } from '#runtime/files/file-set.ts';
 import { linkProblem, pathProblem } from '#runtime/files/relative-path.ts';
 
-import { isSecretPath } from '../file-rules/secrets.ts';
+import { isSecretName, isSecretPath } from '../file-rules/secrets.ts';
 import type { SystemTree } from '../installed/system-tree.ts';
 import { isCapturedInAdvance } from '../pack/capture-obstacle.ts';
 import { pathBelow } from '../pack/find-inputs.ts';
@@ -136,9 +136,12 @@ function attributesOfSecrets({ packing, workdir }: FirstUpload, entries: StandIn
   const withheld = new Set(packing.leftOut.flatMap(({ path: name, reason }) => (reason === REASONS.secret ? name : [])));
   const attributes = [...entries].flatMap(([location, type]): NonNullable<CaptureIndex['attributes']> => {
     const base = path.basename(location);
-    const isCandidate = type === 'file' && (withheld.size > 0 || base.startsWith('.'));
-    const name = isCandidate ? pathBelow(workdir, location) : null;
-    if (name === null || !(withheld.has(name) || (base.startsWith('.') && isSecretPath(base)))) return [];
+    const isCandidate = type === 'file' && (withheld.size > 0 || base.startsWith('.') || !location.startsWith(workdir + path.sep));
+    const inProject = isCandidate ? pathBelow(workdir, location) : null;
+    const name = inProject ?? location;
+    const isSecret =
+      inProject === null ? isCandidate && isSecretName(base) : withheld.has(name) || (base.startsWith('.') && isSecretPath(base));
+    if (!isSecret) return [];
     const stats = ifPossible(() => lstatSync(location));
     // A stand-in would fail the test whether it can be executed.
     return stats === undefined || stats.mode & 0o111 ? [] : [[name, stats.size, Math.floor(stats.mtimeMs), stats.mode]];
