@@ -2,7 +2,6 @@ import { createHash } from 'node:crypto';
 import path from 'node:path';
 
 import { CLI } from '#bin/terminal/cli-name.ts';
-import { failureSummary } from '#bin/terminal/failure-summary.ts';
 import { type ProgressOptions, showJobProgress } from '#bin/terminal/job-progress.ts';
 import { exitFor, exportLine, jobLines, resultsLines, printJob } from '#bin/terminal/job-summary.ts';
 import { LiveLog } from '#bin/terminal/live-log.ts';
@@ -153,8 +152,9 @@ async function deliverOne(
     if (errors.length > 0 && printer?.isMidLine === true) note('');
     for (const line of errors) note(line);
     const isWrong = missed.warnings.length > 0;
-    const failures = await failureSummary(client, job, { localCommand: options.localCommand, hasAdvice: isWrong });
-    const hasFiles = job.session ? (await client.shardReports(job.id, 0))[0]?.failedOutput !== undefined : failures.hasFiles;
+    const summary = job.state === 'failed' ? await import('#bin/terminal/failure-summary.ts') : undefined;
+    const failures = await summary?.failureSummary(client, job, { localCommand: options.localCommand, hasAdvice: isWrong });
+    const hasFiles = job.session ? (await client.shardReports(job.id, 0))[0]?.failedOutput !== undefined : failures?.hasFiles === true;
     // The reports that were followed may be outdated, or lack the shards after one that never ended.
     if (!needsFolder && (savesStdout || job.state !== 'done' || followed !== job))
       for await (const page of shardReportsOf(client, job, signal)) needsFolder ||= page.some(isSaved);
@@ -168,7 +168,7 @@ async function deliverOne(
     const results = saves ? await download(client, job, folder, signal, true, staging) : undefined;
     for (const line of [
       ...jobLines({ ...job, id: shortId(job.id) }),
-      ...failures.lines,
+      ...(failures?.lines ?? []),
       ...(results === undefined ? [] : resultsLines(results, job, applied !== undefined)),
       ...(isHeldBack ? ['  --apply has changed nothing, because the results may differ from those of a local run'] : []),
       ...(job.session && results && !applied
