@@ -2,7 +2,6 @@ import { GridError, ifPossible } from '#runtime/errors.ts';
 import { path, readlinkSync, realpathSync } from '#runtime/files/file-platform.ts';
 import { escapeGlob } from '#runtime/files/glob.ts';
 
-import { excludedAnywhereBy } from './excluded.ts';
 import type { Packing } from './packing.ts';
 import { type FoundFile, isFolder } from './walk-files.ts';
 
@@ -57,7 +56,6 @@ const asTyped = (real: string): string => real.replace(/^\/private(?=\/(tmp|var|
 export function refuseExcludedTargets(packing: Packing, files: Iterable<Pick<FoundFile, 'path' | 'location'>>): void {
   if (!packing.options.exclude?.length) return;
   const root = realpathSync(packing.folder);
-  const matchesAnywhere = excludedAnywhereBy(packing.options.exclude);
   for (const { path: name, location } of files) {
     const real = ifPossible(() => realpathSync(location)) ?? location;
     const placed = path.join(root, name);
@@ -65,7 +63,8 @@ export function refuseExcludedTargets(packing: Packing, files: Iterable<Pick<Fou
     const end = isFolder(real) ? '/' : '';
     for (const alias of aliasesOf(ifPossible(() => realpathSync(placed)) === real ? placed : location, real)) {
       const inside = pathBelow(root, alias);
-      const isNamed = inside === null && matchesAnywhere(path.relative(asTyped(root), asTyped(alias)).replaceAll(path.sep, '/') + end);
+      const isNamed =
+        inside === null && packing.excludesAnywhere(path.relative(asTyped(root), asTyped(alias)).replaceAll(path.sep, '/') + end);
       if (!isNamed && !packing.excludes((inside || name) + end, alias)) continue;
       const fix = `${isNamed ? 'start that pattern with / to exclude only in the project' : 'remove or narrow that exclusion to send it'}, or exclude ${name} too`;
       throw new GridError(

@@ -10,7 +10,7 @@ import { Spool } from '#runtime/files/spool.ts';
 
 import type { CaptureHost } from '../capture/capture-host.ts';
 import type { FlagLabels } from '../run-flags/flag-labels.ts';
-import { excludedBy, excludedOutsideBy } from './excluded.ts';
+import { excludedAnywhereBy, excludedBy, excludedOutsideBy } from './excluded.ts';
 import { type LeftOut, unreadableReason } from './left-out.ts';
 import { hashedObject, type PackedObject } from './packed-object.ts';
 import type { TimeOrder } from './time-order.ts';
@@ -117,6 +117,8 @@ export class Packing {
   readonly startedAt = Date.now();
   /** The current step, for progress reports. */
   step = '';
+  /** Whether a pattern of `exclude` for any depth matches a path that starts with `../`. */
+  readonly excludesAnywhere: (name: string) => boolean;
   readonly #isExcluded: (name: string) => boolean;
   readonly #isExcludedOutside: ((name: string) => boolean) | undefined;
   readonly #spools: Spool[] = [];
@@ -125,6 +127,7 @@ export class Packing {
   constructor(folder: string, options: PackOptions = {}) {
     this.folder = folder;
     this.options = options;
+    this.excludesAnywhere = excludedAnywhereBy(options.exclude);
     this.#isExcluded = excludedBy(options.exclude);
     this.#isExcludedOutside = excludedOutsideBy(options.exclude);
   }

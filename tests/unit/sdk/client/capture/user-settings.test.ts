@@ -24,7 +24,12 @@ const TREE = { PATH: '/usr/bin:/bin', LANG: 'C.UTF-8', TZ: 'UTC', HOME: '/home/a
 const settingsOf = (shell: Variables, job = {}) => userSettings(PROJECT, job, { HOME: '/home/ana', TZ: 'UTC', ...shell }, 'user');
 
 function inShard(shell: Variables, { env = {}, environment, view = {}, tree = {} }: Record<string, object> = {}): Variables {
-  const process = { env: { ...env, ...captureVariable({ ...settingsOf(shell, { env }).capture, ...view }) }, cores: 1, environment };
+  const process = {
+    env: { ...env, ...captureVariable({ ...settingsOf(shell, { env }).capture, ...view }) },
+    cores: 1,
+    environment,
+    layers: [],
+  };
   return environmentOf({ environment: { ...TREE, ...tree } }, { process, limits: { memoryMiB: 512 } }, undefined);
 }
 

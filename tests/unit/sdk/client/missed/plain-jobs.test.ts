@@ -68,6 +68,11 @@ describe.runIf(process.platform === 'linux')('a plain job', () => {
     expect((await judge([[line]], settings)).split('. Add ')[1]).toEqual(options);
   });
 
+  it('fails for a secret in a visible folder of the home folder, and does not advise to send it', async () => {
+    const text = await judge([['unsent ~/notes/keys.yaml']], {});
+    expect([text.includes('keys.yaml, which was withheld'), text.includes('--input')]).toEqual([true, false]);
+  });
+
   it.each([
     ['missing data/c.csv', {}],
     ['missing data/a.csv', { packedAt: 0 }],
@@ -79,7 +84,6 @@ describe.runIf(process.platform === 'linux')('a plain job', () => {
     ['missing ~/.cache/tool/a', {}],
     ['missing ~/.cache/tool/a', { hasSystem: true }],
     ['missing ~/.aws', {}],
-    ['unsent ~/notes/keys.yaml', {}],
     ['missing ~/.aws/credentials', {}],
     ['missing ~/.cargo/credentials.toml', {}],
     ['missing ~/.gitconfig', { declares: 'other' }],
