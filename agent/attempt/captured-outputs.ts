@@ -1,6 +1,6 @@
 import type { LeftFiles } from '#agent/drivers/driver.ts';
 import { below, splitCaptured } from '#agent/drivers/process/captured-layers.ts';
-import { isPythonLayer } from '#agent/drivers/process/outer-inputs.ts';
+import { isPythonLayer } from '#agent/drivers/process/python-mounts.ts';
 import { type Capture, OUTER_OUTPUTS } from '#contract/environments/capture.ts';
 
 import type { Search } from './find-outputs.ts';

@@ -10,7 +10,7 @@ import { STAND_INS } from '#contract/environments/capture.ts';
 import { PROJECT_FOLDER } from '#contract/environments/built-environment.ts';
 import { type FileEntry, modeOf, type ResultEntry, withMode } from '#runtime/files/file-entry.ts';
 import { MAX_FILE_SET_ENTRIES } from '#runtime/files/file-set.ts';
-import { escapeGlob, globMatcher, literalOf, literalStartOf } from '#runtime/files/glob.ts';
+import { escapeGlob, globMatcher, literalOf, literalStartOf, patternsBehind } from '#runtime/files/glob.ts';
 import { linkProblem, parentsOf } from '#runtime/files/relative-path.ts';
 import { shareEventLoop } from '#runtime/files/small-files.ts';
 
@@ -137,7 +137,8 @@ class OutputFinder {
   readonly #literals: ReadonlySet<string>;
   /** The paths that patterns name before their first wildcard. */
   readonly #named: ReadonlySet<string>;
-  readonly #restored: ReadonlySet<string>;
+  /** The paths that are visited even if they are unchanged. */
+  readonly #required: ReadonlySet<string>;
   readonly #missing: Set<string>;
   readonly #caches: string[] = [];
   readonly #found = new Map<string, Found>();
@@ -156,7 +157,10 @@ class OutputFinder {
     this.#matches = patterns.length === 0 ? () => false : globMatcher(patterns);
     this.#literals = new Set(patterns.flatMap((pattern) => literalOf(pattern) ?? []));
     this.#named = new Set(patterns.flatMap((pattern) => parentsOf(`${literalStartOf(pattern)}/`)));
-    this.#restored = new Set(restored?.entries.flatMap((entry) => parentsOf(`${entry.path}/`)));
+    const links = (patterns.length === 0 ? [] : layers).flatMap(({ entries }) =>
+      entries.filter((entry) => entry.type === 'link' && entry.target !== STAND_INS && this.#reaches(entry.path)),
+    );
+    this.#required = new Set([...(restored?.entries ?? []), ...links].flatMap((entry) => parentsOf(`${entry.path}/`)));
     this.#missing = new Set(this.#literals);
   }
 
@@ -209,7 +213,7 @@ class OutputFinder {
     const countBefore = this.#found.size + this.#links.length;
     for (const entry of entries) {
       const child = join(name, entry.name);
-      if (changed?.has(entry.name) === false && !this.#named.has(child) && !this.#restored.has(child)) continue;
+      if (changed?.has(entry.name) === false && !this.#named.has(child) && !this.#required.has(child)) continue;
       if (name !== real && (this.#entriesBelowLinks += 1) > MAX_FILE_SET_ENTRIES)
         return this.#refuse(
           name,
@@ -235,7 +239,7 @@ class OutputFinder {
   }
 
   #namesPathIn(folder: string): boolean {
-    return this.#restored.size > 0 || this.#named.values().some((name) => name.startsWith(join(folder, '')));
+    return this.#required.size > 0 || this.#named.values().some((name) => name.startsWith(join(folder, '')));
   }
 
   async #visitEntry(place: Place, entry: Dirent | Stats, input: Input): Promise<void> {
@@ -276,7 +280,8 @@ class OutputFinder {
     const isNamed = this.#named.has(name);
     const ends = this.#search.captured?.ends;
     const isOwn = ends?.isOwn(real) === true;
-    if (!isWanted(place) && !isNamed && !isOwn) return;
+    const isReached = !isNamed && this.#reaches(name);
+    if (!isWanted(place) && !isNamed && !isOwn && !isReached) return;
     const bytes = readlinkSync(path.join(this.#search.workdir, real), 'buffer');
     const target = bytes.toString().replaceAll(path.sep, '/');
     const isInput = input?.type === 'link' && input.target === target;
@@ -284,10 +289,24 @@ class OutputFinder {
     const isFollowed = isInput && isOwn && (ends.leadsOut(real) || (this.#search.patterns !== undefined && !isNamed));
     const end = isFollowed ? ends.endOf(real, target) : undefined;
     if (end !== undefined) return this.#visitEnd(place, end);
+    if (isReached && (isInput || !isWanted(place))) return this.#visitBehind(place);
     if (!isWanted(place) && !isNamed) return;
     if (isInput && (!isNamed || target === STAND_INS)) return;
     if (isUtf8(bytes)) this.#links.push({ place, target });
     else this.#refuse(name, 'is a symbolic link to a name that is not UTF-8', 'remove it');
+  }
+
+  /** Whether a pattern matches this link, or leads through it as in a shell. */
+  #reaches(link: string): boolean {
+    return this.#isTakenWhole(link) || patternsBehind(this.#search.patterns ?? [], link).length > 0;
+  }
+
+  /** The sandbox has already judged the writes behind a link that leads out. */
+  async #visitBehind(place: Place): Promise<void> {
+    const { workdir, seenAs } = this.#search;
+    const end = isOuter(place) ? undefined : await resolveLink(workdir, place.real, seenAs);
+    if (end === undefined || end.kind === 'none' || end.name === '') return;
+    return this.#visitEnd(place, { real: end.name, stats: lstatSync(path.join(workdir, end.name)), outerInput: undefined });
   }
 
   async #visitEnd(place: Place, { real, stats, outerInput }: LinkEnd): Promise<void> {

@@ -2,6 +2,7 @@ import { createHash, type Hash } from 'node:crypto';
 import fs from 'node:fs';
 
 import { FILE_TIME, GENERATED_ETC, LOADER_PRELOAD_FILE } from '#agent/sandbox/process-tree.ts';
+import { PYTHON_PACKAGES, PYTHON_STARTUP } from '#contract/environments/built-environment.ts';
 import { type ArchiveHead, openManifest, packStartsOf } from '#runtime/environments/archive.ts';
 import { contentsOf, type Description, entryError, type Manifest, totalSize } from '#runtime/environments/manifest.ts';
 import { sha256Of } from '#runtime/environments/read-file.ts';
@@ -72,12 +73,21 @@ interface Content {
 const diskBytesOf = (size: number): number => Math.ceil(size / BLOCK_BYTES) * BLOCK_BYTES;
 const modeOf = (executable: boolean): number => (executable ? 0o755 : 0o644);
 
+const mountPointAt = (path: string): Entry => ({ type: 'file', path, size: 0, sha256: '', executable: false });
+
+function withPythonStartup(entries: readonly Entry[]): Entry[] {
+  const inSites = new Set(entries.flatMap(({ path }) => /^lib\/[^/]+\/site-packages\/[^/]+/.exec(path) ?? []));
+  const sites = new Set(Array.from(inSites, (path) => path.slice(0, path.lastIndexOf('/'))).filter((site) => PYTHON_PACKAGES.test(site)));
+  const files = Array.from(sites, (site) => `${site}/${PYTHON_STARTUP}`).filter((file) => !inSites.has(file));
+  return [...entries, ...files.map(mountPointAt)];
+}
+
 /** An image gets mount points for the sandbox's own files in /etc, and loses the file that would inject a library into the supervisor. */
 function mountableEntries({ description, entries }: Manifest): readonly Entry[] {
-  if (description.layout !== 'root') return entries;
+  if (description.layout !== 'root') return withPythonStartup(entries);
   const replaced = new Set<string>([...GENERATED_ETC, LOADER_PRELOAD_FILE]);
   const kept = entries.filter(({ path }) => path !== 'etc' && !(path.startsWith('etc/') && replaced.has(path.split('/', 2)[1] ?? '')));
-  const mountPoints = GENERATED_ETC.map((name): Entry => ({ type: 'file', path: `etc/${name}`, size: 0, sha256: '', executable: false }));
+  const mountPoints = GENERATED_ETC.map((name) => mountPointAt(`etc/${name}`));
   return [{ type: 'folder', path: 'etc' }, ...kept, ...mountPoints];
 }
 

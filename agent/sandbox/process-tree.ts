@@ -97,8 +97,6 @@ export interface Bind {
   readonly source: string;
   readonly target: string;
   readonly isWritable?: boolean;
-  /** Further files in a read-only folder, by their names. Only bubblewrap has them. The folder must have no link among its entries. */
-  readonly added?: Readonly<Record<string, string>>;
 }
 
 /** The settings in /etc that are unchanged from their package. */

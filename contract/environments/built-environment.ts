@@ -18,6 +18,14 @@ export const ENVIRONMENT_PATH = '/corpgrid/env';
 export const AUTHORITIES_PATH = '/corpgrid/authorities';
 /** The folder of the working directory that has the metadata and the commands of a job's own Python projects. A sandbox may move it. */
 export const PROJECT_FOLDER = '.corpgrid-python';
+/** Each command in that folder needs a mount. */
+export const MAX_PYTHON_COMMANDS = 800;
+/**
+ * Python reads this file in the `PYTHON_PACKAGES` of a `prefix` at its start, whatever PYTHONPATH is. An agent puts an empty one there, and a
+ * sandbox mounts that of `PROJECT_FOLDER` over it.
+ */
+export const PYTHON_STARTUP = 'corpgrid-startup.pth';
+export const PYTHON_PACKAGES = /^lib\/python3\.\d{1,2}t?\/site-packages$/;
 
 /** As the program of a `run` list, this stands for the entrypoint of the job's image. Without arguments, the image's command follows. */
 export const IMAGE_ENTRYPOINT = '/corpgrid/entrypoint';

@@ -111,6 +111,35 @@ it('a pattern finds the files below a link of the project, and finds each once',
   ]);
 });
 
+it.for([
+  ['mkdir .work; ln -s .work out', 'true', '*/*.csv'],
+  ['mkdir .work; ln -s .work out', 'true', 'o*'],
+  ['true', 'mkdir .work; ln -s .work out', '*/*.csv'],
+])('a wildcard finds the files behind a link to a hidden folder of the project: %s; %s; %s', async ([layout, setUp, pattern]) => {
+  const { shell } = await project(layout);
+  const run = await shell(`corpgrid run --output '${pattern}' -- sh -c '${setUp}; echo 1 > out/a.csv' && cat results/out/a.csv`);
+  expect(run, run.stderr).toMatchObject({ code: 0, stdout: '1\n', warnings: [] });
+});
+
+it('a wildcard returns a file once if it also leads there through a link', async () => {
+  const { shell } = await project('true');
+  const run = await shell("corpgrid run --output '*/*.csv' -- sh -c 'mkdir run1; ln -s run1 last; ln -s /tmp t; touch last/a.csv t/b'");
+  expect([run.code, (await shell('find results -name "*.csv"')).stdout], run.stderr).toEqual([0, 'results/run1/a.csv\n']);
+});
+
+it.for([
+  ['true', 'mkdir /tmp/w; ln -s /tmp/w out', "--output '*/*.csv'"],
+  ['true', 'mkdir ~/.w; ln -s ~/.w out', "--output '*/*.csv'"],
+  ['mkdir $FAR/.w; ln -s $FAR/.w out', 'true', "--output '*/*.csv'"],
+  ['mkdir $FAR/.w; ln -s $FAR/.w out', 'true', ''],
+])('an output behind a link to a hidden or temporary folder elsewhere is not lost: %s; %s; %s', async ([layout, setUp, flags]) => {
+  const { shell } = await project(layout);
+  const run = (more: string) => shell(`corpgrid run ${flags} ${more} -- sh -c '${setUp}; mkdir in; touch in/b.csv; echo 1 > out/a.csv'`);
+  expect(await run('')).toMatchObject({ code: 1, stderr: expect.stringContaining('w/a.csv outside the working directory') });
+  if (layout === 'true') return;
+  expect([(await run('--input out')).code, (await shell('cat results/out/a.csv')).stdout]).toEqual([0, '1\n']);
+});
+
 it('returns what a shard writes through a link in its folder, and an absolute link to it', async () => {
   const { shell } = await project('mkdir a $FAR/scratch; echo 1 > a/in; ln -s $FAR/scratch a/out');
   const run = await shell(

@@ -155,6 +155,14 @@ it.for(['', '--capture'])('git finds the repository above the project with "%s"'
   expect(run, run.stderr).toMatchObject({ code: 0, stdout: 'v1\n' });
 });
 
+it('the advice for a history above the project needs no terminal', async () => {
+  const { shell } = await home({ 'repo/p/a': '', 'repo/.env': TOKEN });
+  await shell('cd ../repo; git init -q; git add .; git -c user.name=A -c user.email=a@example.com commit -qm a; git gc -q');
+  const run = (flags = '') => shell(`cd ../repo/p; corpgrid run ${flags} -- git log -1 --format=%s`);
+  const advised = await run(/; add (--capture --input \S+), or/.exec((await run()).stderr)?.[1]);
+  expect(advised, advised.stderr).toMatchObject({ code: 0, stdout: 'a\n' });
+});
+
 it('asks for a hidden folder by its own name', async () => {
   const { shell } = await home({ 'a/b/.notes/n': '1' });
   expect(await shell('corpgrid run -- cat ../a/b/.notes/n')).toMatchObject({
@@ -220,6 +228,7 @@ it.for([
   ['echo 1 > patients.db', '--exclude patients.db', 'patients.db'],
   [`echo ${TOKEN.trim()} > settings.py`, '', 'settings.py'],
   [`echo ${TOKEN.trim()} > config.py; git add .; git commit -qm key; echo > config.py`, '', 'config.py'],
+  [`(echo ${TOKEN.trim()}; seq 900000) > dump.sql; git add .; git commit -qm dump; rm dump.sql`, '', 'dump.sql'],
   [`echo ${TOKEN.trim()} > key; git add key; git rm -qf key`, '', 'object'],
   [`mkdir .deploy; echo ${TOKEN.trim()} > .deploy/vars.sh`, '', '.deploy/vars.sh'],
   [

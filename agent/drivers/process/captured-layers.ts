@@ -16,7 +16,7 @@ import { MIB } from '#contract/primitives.ts';
 import { pathProblem } from '#runtime/files/relative-path.ts';
 
 import type { Layer, PreparedProcess } from '../driver.ts';
-import { isPythonLayer } from './outer-inputs.ts';
+import { isPythonLayer } from './python-mounts.ts';
 import { planLayers, type WorkPlan } from './working-directory.ts';
 
 const MAX_INDEX_BYTES = 32 * MIB;

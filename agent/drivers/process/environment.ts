@@ -7,7 +7,7 @@ import { isSystemPath } from '#contract/environments/machine-paths.ts';
 
 import type { Environment, PreparedAttempt, PreparedProcess } from '../driver.ts';
 import { zoneAndLocaleFor } from './machine-differences.ts';
-import { PYTHON_PATH, pythonLayersOf } from './outer-inputs.ts';
+import { PYTHON_PATH, pythonLayersOf } from './python-mounts.ts';
 import { runtimeSettings, withSettings } from './runtime-settings.ts';
 
 /** Docker's default. */

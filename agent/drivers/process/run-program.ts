@@ -25,7 +25,7 @@ import { machineDifferences } from './machine-differences.ts';
 import { maskText } from './mask-secrets.ts';
 import { MemoryGuard } from './memory-guard.ts';
 import { isOomVictim, OOM_REASON } from './oom-kills.ts';
-import { lostResults, tmpWarnings } from './outside-results.ts';
+import { lostResults, tmpWarnings } from './outside/outside-results.ts';
 import { OVERLAY_PROBLEMS } from './overlay-layers.ts';
 import { createProgramOutput, type ProgramOutput } from './program-output.ts';
 import type { Repeating } from './repeat.ts';

@@ -19,7 +19,8 @@ import { fitLinkedInputs, type LinkedInputs, plansOfLinkedInputs } from './linke
 import { settingsBind } from './machine-differences.ts';
 import { followOomKills, type OomKills } from './oom-kills.ts';
 import type { ProgramLimits } from './program-limits.ts';
-import { outerTreesOf, pythonBinds, pythonLayersOf } from './outer-inputs.ts';
+import { outerTreesOf } from './outer-inputs.ts';
+import { pythonBinds, pythonLayersOf } from './python-mounts.ts';
 import { prepareOverlay } from './overlay-layers.ts';
 import { canAdd, planLayers, prefersCopies, type WorkPlan } from './working-directory.ts';
 import { CopyRoom } from './copy-room.ts';

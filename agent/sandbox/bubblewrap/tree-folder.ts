@@ -1,4 +1,4 @@
-import { chmodSync, linkSync, lstatSync, mkdirSync, readdirSync, statSync, unlinkSync } from 'node:fs';
+import { chmodSync, linkSync, lstatSync, mkdirSync, statSync, unlinkSync } from 'node:fs';
 import { chmod, lchown, mkdir, mkdtemp, readdir, realpath, stat, writeFile } from 'node:fs/promises';
 import { devNull } from 'node:os';
 import path from 'node:path';
@@ -272,11 +272,7 @@ async function letJobRead(layer: string): Promise<void> {
   await chmod(layer, 0o755);
 }
 
-function bindOptions({ source, target, isWritable, added }: Bind): string[] {
+function bindOptions({ source, target, isWritable }: Bind): string[] {
   const above = foldersAbove(target).flatMap((folder) => ['--dir', folder]);
-  if (added === undefined) return [...above, isWritable === true ? '--bind' : '--ro-bind', source, target];
-  // A read-only folder has no room for a mount point, so each of its entries is mounted in a new one.
-  const entries = { ...Object.fromEntries(readdirSync(source).map((name) => [name, path.join(source, name)])), ...added };
-  const mounts = Object.entries(entries).flatMap(([name, from]) => ['--ro-bind', from, `${target}/${name}`]);
-  return [...above, '--tmpfs', target, ...mounts, '--remount-ro', target];
+  return [...above, isWritable === true ? '--bind' : '--ro-bind', source, target];
 }

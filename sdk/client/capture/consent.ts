@@ -5,6 +5,7 @@ import { parentsOf } from '#runtime/files/relative-path.ts';
 
 import { INSTALLED } from '../missed/counted-paths.ts';
 import { listed } from '../pack/amounts.ts';
+import { isCapturedInAdvance } from '../pack/capture-obstacle.ts';
 import { pathBelow } from '../pack/find-inputs.ts';
 import { repositoryOf } from '../pack/git-ignore.ts';
 import { isFolder } from '../pack/walk-files.ts';
@@ -100,9 +101,9 @@ export async function confirmHistory({ base, tree }: CapturedFiles): Promise<voi
     ];
     const consent = names.map((name) => `${folder} with ${name}`);
     if ((await agrees(base, consent, `Git’s history has ${listed(names)}`, folder)) === true) continue;
-    // An input from elsewhere would arrive under another path.
-    const option = pathBelow(base.workdir, repository) ? `add --input ${folder}, or ` : '';
-    const fix = `${option}run the command once on a terminal to agree. --exclude ${folder} hides it`;
+    // Only a capture keeps the path of an input from elsewhere.
+    const isInPlace = pathBelow(base.workdir, repository) !== null || isCapturedInAdvance(base.job);
+    const fix = `add ${isInPlace ? '' : '--capture '}--input ${folder}, or run the command once on a terminal to agree. --exclude ${folder} hides it`;
     throw new GridError('CONFLICT', `the command reads git’s history, which has ${listed(names)}; ${fix}`);
   }
 }

@@ -7,7 +7,7 @@ import { parentsOf } from '#runtime/files/relative-path.ts';
 import { readScan, writeScan } from '#runtime/files/scan-cache.ts';
 
 import { PATTERNS } from '../file-rules/patterns.ts';
-import { isPackageSource, isSecretFile, isSecretName, START_BYTES, textOf } from '../file-rules/secrets.ts';
+import { isPackageSource, isSecretFile, START_BYTES, textOf } from '../file-rules/secrets.ts';
 import { askGit, runGit } from '../pack/workdir/user-setup.ts';
 import type { CaptureBase } from './capture-base.ts';
 import { cacheName } from './capture-list.ts';
@@ -21,8 +21,8 @@ const CHANGES = ['-m', '--root', '--no-renames', '--no-show-signature', '--forma
 const VERSION = /([\da-f]{40,64}) (?:[AMT]\0|\d\t)([^\0]+)/g;
 const LOOSE = /(?<!lfs)[/\\]objects[/\\]([\da-f]{2})[/\\]([\da-f]+)$/;
 
-/** A larger file is read only if its name looks secret. */
-const MAX_READ_BYTES = 4 * MIB;
+/** Git prints a larger file by itself, so that it can be stopped after the start. */
+const MAX_BATCHED_BYTES = 4 * MIB;
 const BATCH_BYTES = 64 * MIB;
 
 type Version = readonly [object: string, name: string];
@@ -56,11 +56,18 @@ function versionsOf(listing: string): Version[] {
 
 /** Those of these versions that look secret. Undefined if git cannot read them. */
 function secretsAmong(repository: string, versions: readonly Version[], sizes: ReadonlyMap<string, number>): Version[] | undefined {
-  const isRead = ([object, name]: Version): boolean =>
-    sizes.has(object) && !isPackageSource(name) && ((sizes.get(object) ?? 0) <= MAX_READ_BYTES || isSecretName(name));
-  let total = 0;
-  const batches = Map.groupBy(versions.filter(isRead), ([object]) => Math.floor((total += sizes.get(object) ?? 0) / BATCH_BYTES));
+  const { large = [], small = [] } = Object.groupBy(
+    versions.filter(([, name]) => !isPackageSource(name)),
+    ([object]) => ((sizes.get(object) ?? 0) > MAX_BATCHED_BYTES ? 'large' : 'small'),
+  );
   const secrets: Version[] = [];
+  for (const [object, name] of large) {
+    const bytes = runGit(repository, ['--git-dir=.', 'cat-file', 'blob', object], '', START_BYTES);
+    if (bytes === undefined) return undefined;
+    if (isSecretFile(name, textOf(bytes.subarray(0, START_BYTES)))) secrets.push([object, name]);
+  }
+  let total = 0;
+  const batches = Map.groupBy(small, ([object]) => Math.floor((total += sizes.get(object) ?? 0) / BATCH_BYTES));
   for (const batch of batches.values()) {
     const bytes = runGit(repository, ['--git-dir=.', 'cat-file', '--batch'], batch.map(([object]) => `${object}\n`).join(''));
     if (bytes === undefined) return undefined;

@@ -50,6 +50,7 @@ export function startView(packing: Packing, job: FileWork, environment: PackedEn
         hidesDownloads: first.hidesDownloads,
         withheldVariables: [...settings.withheld],
         replaced: builtPrefixes(first),
+        movedLibraries: environment?.movedLibraries,
         recipe: recipeOf(first, settings),
       };
       const { length } = packing.parts;

@@ -13,7 +13,7 @@ import type { CaptureList } from './capture-list.ts';
 import type { CheckedShard } from './checked-shard.ts';
 import { besideOriginal, movedFile } from './moved-files.ts';
 import { withFindings } from './trial-findings.ts';
-import { userSettings } from './user-settings.ts';
+import { deactivated, userSettings } from './user-settings.ts';
 import { foldersToWiden } from './widen-folders.ts';
 
 /** Runs a shard on this machine, and adds what it has used within the job's scope to a list. */
@@ -25,7 +25,7 @@ const CUT_REPAIR_SECONDS = 600;
 
 /** A trial is a whole capture in any scope. Of the job's bundles it needs only inputs that have another path in a shard. */
 function trialSpec({ packing, job, spec, view, workdir, shardFiles, ownFiles }: CaptureBase): JobSpec {
-  const { capture: settings, variables } = userSettings(workdir, job, packing.options.variables ?? process.env);
+  const { capture: settings, variables } = userSettings(workdir, job, deactivated(packing.options.variables ?? process.env, job));
   const capture = { ...settings, ...packing.options.inputView, ...(spec.stdin && { hasUnsentInput: undefined }) };
   // A plain job's shards get no caches, so they need what a program uses to fill them.
   const coldCache = isCapturedInAdvance(job) ? {} : { XDG_CACHE_HOME: `${capture.home}/.cache/corpgrid-trial` };

@@ -88,7 +88,7 @@ function pathOf(local: Variables, workdir: string): string {
 }
 
 /** The shell's variables without the active environments that the job's own `environment` replaces or switches off. */
-export function deactivated(local: Variables, job: FileWork, environment: PackedEnvironment | undefined): Variables {
+export function deactivated(local: Variables, job: FileWork, environment?: PackedEnvironment): Variables {
   if (environment === undefined && job.environment !== false) return local;
   const prefixes = (environment?.replaces === undefined ? [local['VIRTUAL_ENV'], local['CONDA_PREFIX']] : [environment.replaces]).flatMap(
     (prefix) => prefix || [],

@@ -27,8 +27,12 @@ const SECRET_VALUES = [sharedPattern('secretValue'), sharedPattern('secretParame
 const TOKEN_MARKS = ['_', 'glpat-', 'xox', 'pypi-', 'sk-', 'AKIA', 'ASIA', 'AIza', '.eyJ', '.com/'];
 /** A file such as `.env.example`, and the values in it that its user must replace. */
 const TEMPLATE = /\benv(\.\w+)?\.(example|sample|template|dist)$/i;
-const PLACEHOLDER =
-  /= *["']?((change|replace)[-_ ]?(me|this)|your([-_ ][a-z]+\d?)+|<[a-z_ -]+>|[a-z_-]{0,8}(x{3,}|\.{3})|[\w+]+:\/\/\w+:pass(word)?@[\w.:/-]+|todo|example|secret|password)["']?(?= *$| +#)/gim;
+const PLACEHOLDERS = [
+  /([a-z]+[-_ ]){0,3}((change|replace)[-_ ]?(me|this)|your|example|placeholder|dummy)([-_ ][a-z]+\d?)*/,
+  /<[a-z_ -]+>|\$\{\w+\}|[a-z_-]{0,8}(x{3,}|\.{3})|todo|secret|password|null|none|true|false/,
+  /[\w+]+:\/\/(\w+:(pass(word)?|secret|\$\{\w+\})@[\w.:/-]+|(?<user>[a-z]+):\k<user>@(localhost|127\.0\.0\.1|[a-z]+)([:/][\w/-]+)?)/,
+];
+const PLACEHOLDER = new RegExp(`= *["']?(${PLACEHOLDERS.map(({ source }) => source).join('|')})["']?(?= *$| +#)`, 'gim');
 /** A line of an `.npmrc` that can hold no credential: a switch, or a comment of plain words. */
 const NPM_SWITCH = /^([a-z-]+ *= *(true|false)|[#;][a-z ,.-]*)? *$/i;
 /** A long word with a letter and a digit. */

@@ -5,7 +5,7 @@ import { promisify } from 'node:util';
 
 import { z } from 'zod';
 
-import { ENVIRONMENT_PATH, PROJECT_FOLDER } from '#contract/environments/built-environment.ts';
+import { ENVIRONMENT_PATH, MAX_PYTHON_COMMANDS, PROJECT_FOLDER, PYTHON_STARTUP } from '#contract/environments/built-environment.ts';
 import { EnvironmentRequest } from '#contract/environments/environment-request.ts';
 import type { FileWork } from '#contract/jobs/job-file.ts';
 import type { Bundle } from '#contract/jobs/process-fields.ts';
@@ -117,16 +117,17 @@ function siteCustomization(importRoots: readonly string[]): string {
   return `import os, site, sys, sysconfig
 here = os.path.dirname(__file__)
 is_moved = os.path.basename(here) != "${PROJECT_FOLDER}"
-here, project = ("/corpgrid/python", os.environ.get("CORPGRID_PYTHON_PROJECT", "/work")) if is_moved else (here, os.path.dirname(here))
+project = os.environ.get("CORPGRID_PYTHON_PROJECT", "/work") if is_moved else os.path.dirname(here)
 packages = os.path.join(here, "packages")
-if is_moved:
+# The machine's own Python does not have the packages of the user's environment.
+is_due = packages not in sys.path and (not is_moved or sys.prefix == "${ENVIRONMENT_PATH}")
+if is_due and is_moved:
     # The packages are read-only, so each process of a shard would compile them again.
     from importlib import _bootstrap_external as loading
     def cache_from_source(path, *args, usual=loading.cache_from_source, **options):
         return ("/tmp/.corpgrid-bytecode" if str(path).startswith(packages) else "") + usual(path, *args, **options)
     loading.cache_from_source = cache_from_source
-# The machine's own Python does not have the packages of the user's environment.
-if not is_moved or sys.prefix == "${ENVIRONMENT_PATH}":
+if is_due:
     built = sysconfig.get_path("purelib")
     at = sys.path.index(built) if built in sys.path else len(sys.path)
     sys.path[at:at] = [packages] + [os.path.normpath(os.path.join(project, root)) for root in ${JSON.stringify(importRoots)}]
@@ -135,9 +136,18 @@ if not is_moved or sys.prefix == "${ENVIRONMENT_PATH}":
 `;
 }
 
+const RUN_CUSTOMIZATION = `import io; exec(io.open_code(f := "/corpgrid/python/sitecustomize.py").read(), {"__file__": f})\n`;
+
 async function packCopies(packing: Packing, { files, scripts, importRoots }: PackageDescription): Promise<Bundle[]> {
   if (Object.keys(files).length + importRoots.length === 0) return [];
-  const generated = new Map([...commandFiles(scripts), ['sitecustomize.py', siteCustomization(importRoots)]]);
+  const generated = new Map([
+    ...commandFiles(scripts),
+    ['sitecustomize.py', siteCustomization(importRoots)],
+    [PYTHON_STARTUP, RUN_CUSTOMIZATION],
+  ]);
+  const commands = new Set([...generated.keys(), ...Object.keys(files)].filter((name) => name.startsWith('bin/')));
+  if (commands.size > MAX_PYTHON_COMMANDS)
+    throw new GridError('TOO_LARGE', `its packages without a public source have more than ${MAX_PYTHON_COMMANDS} commands`);
   const copied: FoundFile[] = [];
   for (const [name, location] of Object.entries(files)) {
     if (generated.has(name)) continue;

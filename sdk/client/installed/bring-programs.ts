@@ -64,7 +64,8 @@ function variablesOf(tree: SystemTree, files: ProgramFiles, variables: Variables
     return tree.has(real) && (files.isInstalled(real) || tree.has(`${real}/bin/java`)) ? [[name, placeOf(real)] as const] : [];
   });
   // These folders need LD_LIBRARY_PATH: the loader's cache is not sent, and an RPATH misses a folder that has another path in a shard.
-  const unlisted = [...files.libraryFolders].filter((folder) => !files.isInstalled(folder) || placeOf(folder) !== folder);
+  const folders = new Set(Array.from(files.libraries, (library) => path.dirname(library)));
+  const unlisted = [...folders].filter((folder) => !files.isInstalled(folder) || placeOf(folder) !== folder);
   const configured = [...tree.files.keys()]
     .filter((file) => file.startsWith('/etc/ld.so.conf.d/'))
     .flatMap((file) => readFileSync(file, 'utf8').split('\n'));
@@ -139,7 +140,8 @@ export async function bringPrograms(packing: Packing, job: FileWork, names: read
     for (const [location, reason] of tree.refused) packing.leftOut.push({ path: location, reason });
     if (index.all.length === 0) packing.warnings.push(WITHOUT_DPKG);
     packing.parts.push({ label: `brought ${listed(names)}`, contents: contentsOf(files, tree), objects: [object] });
-    return { built: { ...kind, id, archive: object.ref }, changes: { run }, variables: job.env ?? {} };
+    const movedLibraries = [...files.libraries].flatMap((each) => (placeOf(each) === each ? [] : [each, path.dirname(each)]));
+    return { built: { ...kind, id, archive: object.ref }, movedLibraries, changes: { run }, variables: job.env ?? {} };
   } catch (cause) {
     if (!(cause instanceof EnvironmentError)) throw cause;
     throw new GridError('TOO_LARGE', `${listed(names)} cannot be sent: ${cause.message}`, { fix: 'name a smaller folder', cause });

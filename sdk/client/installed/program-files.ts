@@ -31,8 +31,8 @@ export class ProgramFiles {
   readonly packages = new Set<DebianPackage>();
   /** The folders that are sent whole, and the programs that have neither such a folder nor a package. */
   readonly installations = new Set<string>();
-  /** The folders in which the dynamic loader has found a library. */
-  readonly libraryFolders = new Set<string>();
+  /** The files that the dynamic loader has found. */
+  readonly libraries = new Set<string>();
   /** The folders that come first on a shard's PATH. */
   readonly programFolders = new Set<string>();
   /** The real target of each link without a package in the selected folders. */
@@ -209,7 +209,7 @@ export class ProgramFiles {
     for (const file of secrets) this.#tree.refuse(file, 'looks secret');
     for (const library of libraries) {
       this.#addFile(library);
-      this.libraryFolders.add(path.resolve(library, '..'));
+      this.libraries.add(path.resolve(library));
     }
     for (const [script, name] of Object.entries(interpreters)) {
       const isStarted = this.#programs.has(script) || this.installations.has(path.dirname(script).replace(/\/bin$/, ''));

@@ -29,7 +29,7 @@ const isEmpty = (location: string): boolean => ifPossible(() => statSync(locatio
 export function counts(location: string, origin: JobOrigin, home: string): boolean {
   const { scope, root, isBare, declares, hasSystem = false, replaced = [] } = origin;
   if (scope === undefined) return true;
-  if (BYTECODE.test(location) || OF_PROCESSES.test(location)) return false;
+  if (BYTECODE.test(location) || OF_PROCESSES.test(location) || origin.movedLibraries?.includes(location)) return false;
   if (replaced.some((prefix) => pathBelow(prefix, location) !== null)) return hasSystem;
   if (declares === 'npm' && location.split(path.sep).includes('node_modules')) return false;
   const inHome = pathBelow(home, location);

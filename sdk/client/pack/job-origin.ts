@@ -50,6 +50,8 @@ export const JobOrigin = z.object({
   hasSystem: z.boolean().optional(),
   /** The folders of the active environment, in whose place the shards have a built one. */
   replaced: z.array(z.string()).optional(),
+  /** As in `PackedEnvironment`. The dynamic loader may try these paths before it finds the copies. */
+  movedLibraries: z.array(z.string()).readonly().optional(),
   /** The job's `exclude`. */
   exclude: z.array(z.string()).optional(),
   /** The links that a repair or a capture has sent. Behind them `exclude` applies too, and behind one of the project a secret counts. */

@@ -53,6 +53,8 @@ export interface PackedEnvironment {
   readonly capture?: Capturing;
   /** The folder of the active environment that `request` reproduces. */
   readonly replaces?: string;
+  /** The libraries of `built` that have another path in a shard, and their folders. */
+  readonly movedLibraries?: readonly string[];
   /** These replace the fields of the job. */
   readonly changes?: Pick<FileWork, 'run' | 'constraints'>;
   /** The job's variables, plus those of an environment.yml, and the search paths for the user's own Python projects. */

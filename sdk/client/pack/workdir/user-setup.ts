@@ -1,4 +1,4 @@
-import { execFileSync } from 'node:child_process';
+import { spawnSync } from 'node:child_process';
 import { readFileSync, realpathSync } from 'node:fs';
 import { homedir } from 'node:os';
 import path from 'node:path';
@@ -25,12 +25,13 @@ export function isPersonalFolder(folder: string): boolean {
   return names.some((name) => ifPossible(() => realpathSync(path.resolve(home(), name))) === folder);
 }
 
-/** Undefined if git is not installed, or fails. */
-export function runGit(folder: string, words: readonly string[], input = ''): Buffer | undefined {
+/** Undefined if git is not installed, or fails. It is stopped when it has printed more than `maxBuffer` bytes. */
+export function runGit(folder: string, words: readonly string[], input = '', maxBuffer = Infinity): Buffer | undefined {
   // In a hook, these variables name another repository. A file system monitor is a program that the repository chooses.
   const env = { ...process.env, GIT_DIR: undefined, GIT_WORK_TREE: undefined, GIT_INDEX_FILE: undefined, GIT_NO_LAZY_FETCH: '1' };
   const argv = ['-C', folder, '-c', 'core.fsmonitor=', ...words];
-  return ifPossible(() => execFileSync('git', argv, { env, input, stdio: 'pipe', maxBuffer: Infinity }));
+  const ended = ifPossible(() => spawnSync('git', argv, { env, input, maxBuffer }));
+  return ended?.status === 0 || (ended?.stdout?.length ?? 0) > maxBuffer ? ended?.stdout : undefined;
 }
 
 export function askGit(folder: string, ...words: string[]): string | undefined {

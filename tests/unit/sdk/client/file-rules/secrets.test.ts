@@ -73,6 +73,10 @@ it.each(['ghp_', 'glpat-', 'xoxb-', 'pypi-AgE', 'sk-', 'AKIA', 'ASIA', 'AIza', '
 it.each([
   ['.env.local.example', 'API_KEY=changeme # set it\nDB_PASSWORD=<password>\nS3_KEY=your-s3-key\nOPENAI_API_KEY=sk-...\n', false],
   ['.env.example', 'DB=postgresql+psycopg://user:password@localhost/db\n', false],
+  ['.env.example', 'API_KEY=sk-your-key-here\nSECRET_KEY=change-me-in-production\nTOKEN=${CI_TOKEN}\nREDIS_PASSWORD=null\n', false],
+  ['.env.example', 'DB=postgres://postgres:postgres@localhost:5432/app\n', false],
+  ['.env.example', 'DB=postgres://admin:admin@db.example.com/app\n', true],
+  ['.env.example', 'DB=postgres://app:hunter2@localhost/app\n', true],
   ['.env.example', 'DB_PASSWORD=hunter2\n', true],
   ['.env', 'DB_PASSWORD=changeme\n', true],
   ['.npmrc', '# Pin versions.\nsave-exact=true\n', false],

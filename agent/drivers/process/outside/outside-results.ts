@@ -3,7 +3,6 @@ import path from 'node:path';
 
 import { hasTime, type Observed, type WorkEntry } from '#agent/sandbox/process-tree.ts';
 import type { ShardWarning } from '#contract/agent/attempt-report.ts';
-import { followLinks } from '#contract/data/input-links.ts';
 import { OUTER_OUTPUTS } from '#contract/environments/capture.ts';
 import { shellWord } from '#contract/jobs/command-text.ts';
 import { declaredBy } from '#contract/jobs/results-layout.ts';
@@ -11,11 +10,11 @@ import { ifPossible } from '#runtime/errors.ts';
 import { escapeGlob } from '#runtime/files/glob.ts';
 import { parentsOf } from '#runtime/files/relative-path.ts';
 
-import type { PreparedProcess } from '../driver.ts';
-import type { CapturedLayers } from './captured-layers.ts';
+import type { PreparedProcess } from '../../driver.ts';
+import type { BorrowedSandbox } from '../sandbox-pool.ts';
+import { writesBehindLinks } from './linked-writes.ts';
 import { leadsToUser, outerWrites } from './outer-writes.ts';
 import { resultsInTmp } from './results-in-tmp.ts';
-import type { BorrowedSandbox } from './sandbox-pool.ts';
 
 /** Finds the results that a successful command has left outside its working directory. */
 
@@ -54,24 +53,9 @@ function foldersOf({ tree: { environment } }: BorrowedSandbox): string[] {
   return [environment['PWD'] ?? '', environment['HOME'] ?? ''];
 }
 
-/** The job's links that lead out of the working directory: each one's end, with its own path in the working directory. */
-function outerLinksOf({ links, plan, view }: CapturedLayers): [end: string, name: string][] {
-  const targets = new Map(
-    links.entries.flatMap((entry) => (entry.type === 'link' ? [[`${view.workdir}/${entry.path}`, entry.target]] : [])),
-  );
-  function targetOf(step: string): string | undefined {
-    const entry = plan.entries.get(step.slice(1));
-    return targets.get(step) ?? (entry?.kind === 'link' ? entry.target : undefined);
-  }
-  return [...targets.keys()].flatMap((link): [string, string][] => {
-    const end = followLinks(link, targetOf) ?? link;
-    return leadsToUser([end], view.workdir) ? [] : [[end, link.slice(view.workdir.length + 1)]];
-  });
-}
-
 /**
- * Says which files outside the working directory and the temporary folders would be lost, if any. `isDeclared`: an output pattern matches
- * one of them through a link.
+ * Says which files outside the working directory and the temporary folders would be lost, if any. `isDeclared`: a link of the working
+ * directory makes them outputs.
  */
 export async function lostResults(
   borrowed: BorrowedSandbox,
@@ -98,19 +82,18 @@ export async function lostResults(
     return movedByName.get(path.posix.basename(location))?.some(({ time }) => hasTime(mtimeMs, time)) === true;
   }
   const { scope, hasOuterOutputs } = captured.view;
+  const linked = await writesBehindLinks(tree.files(), captured, isInput, outputs);
   // A folder in /tmp is not temporary if the shard's own files are in it. A hidden one may have the caches of other programs.
-  const links = outputs.length === 0 ? [] : outerLinksOf(captured);
-  const ends = [...(borrowed.linked?.outerTargets.values() ?? []), ...links.map(([end]) => end)].filter((end) => !end.includes('/.'));
-  const names = await outerWrites(outside, isInput, [...foldersOf(borrowed), ...ends], hasOuterOutputs === true ? outputs : []);
+  const ends = [...(borrowed.linked?.outerTargets.values() ?? [])].filter((end) => !end.includes('/.'));
+  const names =
+    linked?.locations ?? (await outerWrites(outside, isInput, [...foldersOf(borrowed), ...ends], hasOuterOutputs === true ? outputs : []));
   if (names.length === 0) return null;
   const patterns = new Set(names.map((name) => `${escapeGlob(path.posix.dirname(name))}/*${escapeGlob(path.posix.extname(name))}`));
   const flags = [...patterns].slice(0, MAX_NAMED_FILES).map((pattern) => `--output ${shellWord(pattern)}`);
   const fix = `write below it, or add ${scope === undefined ? '' : '--capture '}${flags.join(' ')}. To discard such files, name the others with --output, or use --output none`;
-  const matches = declaredBy(outputs);
-  const [, link] =
-    links.find(([end, name]) => names.some((each) => leadsToUser([each], end) && matches(name + each.slice(end.length)))) ?? [];
-  const input = link === undefined || scope === undefined ? '' : `add --input ${shellWord(link)} to get them below that link, or `;
-  return { text: `the command wrote ${listOf(names)} outside the working directory: ${input}${fix}`, isDeclared: link !== undefined };
+  const input =
+    linked?.isInput === true && scope !== undefined ? `add --input ${shellWord(linked.link)} to get them below that link, or ` : '';
+  return { text: `the command wrote ${listOf(names)} outside the working directory: ${input}${fix}`, isDeclared: linked !== undefined };
 }
 
 /** A file in /tmp may as well be temporary, so it gets only a warning. */

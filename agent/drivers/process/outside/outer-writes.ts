@@ -6,14 +6,14 @@ import { declaredBy } from '#contract/jobs/results-layout.ts';
 import { ifPossible } from '#runtime/errors.ts';
 import { shareEventLoop } from '#runtime/files/small-files.ts';
 
-import { CACHE_TAGS } from './working-directory.ts';
+import { CACHE_TAGS } from '../working-directory.ts';
 
 /** Finds the visible files that a command has left outside its working directory, temporary folders and caches. */
 
 const MAX_FOUND_FILES = 1000;
 const IN_TEMPORARY_FOLDER = /^\/(tmp|var\/(tmp|cache))\/[^/]+$/;
 /** Folders in which tools keep what they can make or fetch again: anywhere, and directly in a home folder. */
-const CACHE_FOLDER = /^(__py)?caches?(__)?$/i;
+export const CACHE_FOLDER = /^(__py)?caches?(__)?$/i;
 const HOME_CACHE_FOLDER = /(^|[\W_])caches?($|[\W_])|^go$/i;
 
 /** Whether one of the user's folders is this path or lies below it. Such a folder is neither hidden nor temporary. */
