@@ -23,6 +23,8 @@ import { resolveLink } from './resolve-link.ts';
 /** A cache or a folder of installed packages has one of these names, or contains one of `CACHE_TAGS`. Only a pattern collects it. */
 const CACHE_NAMES = new Set(['__pycache__', '.cache', '.gradle', PROJECT_FOLDER]);
 const SMALL_FOLDER_BYTES = 4096;
+/** Behind a link, an entry that is no output counts as this part of one. */
+const PASSED_WEIGHT = 0.01;
 
 export interface Search extends Pick<TreeFiles, 'workdir' | 'seenAs' | 'changes' | 'readyMs'>, Pick<Collecting, 'discards'> {
   /** What the working directory started with. No process writes to it any more. */
@@ -67,6 +69,8 @@ interface Place {
   readonly isSwept: boolean;
   /** The search also passes the path under its real name. */
   readonly isAlias?: boolean | undefined;
+  /** Only a wildcard leads here, through a link. */
+  readonly isGlobbed?: true;
 }
 
 type Input = InputFolder | InputLeaf | undefined;
@@ -121,10 +125,12 @@ export async function findOutputs(search: Search, refuse: Refuse): Promise<Findi
 async function omittedWrites(search: Search, found: readonly Found[]): Promise<string[]> {
   const refused: string[] = [];
   const all = await new OutputFinder({ ...search, keepsCaches: true }, (name) => refused.push(name)).find();
-  const returned = new Set(found.map((entry) => entry.path));
+  // Links can give a file several names.
+  const returned = new Set(found.flatMap((entry) => (entry.type === 'file' ? [entry.path, entry.location] : entry.path)));
+  const isReturned = ({ path: name, location }: FoundFile): boolean => returned.has(name) || returned.has(location);
   const isGenerated = (name: string): boolean => /(^|\/)__pycache__\/[^/]+\.pyc$/.test(name) || name.startsWith(`${PROJECT_FOLDER}/`);
   return refused.concat(
-    all.found.flatMap(({ type, path: name }) => (type === 'file' && !returned.has(name) && !isGenerated(name) ? name : [])),
+    all.found.flatMap((entry) => (entry.type === 'file' && !isReturned(entry) && !isGenerated(entry.path) ? entry.path : [])),
   );
 }
 
@@ -214,15 +220,17 @@ class OutputFinder {
     for (const entry of entries) {
       const child = join(name, entry.name);
       if (changed?.has(entry.name) === false && !this.#named.has(child) && !this.#required.has(child)) continue;
-      if (name !== real && (this.#entriesBelowLinks += 1) > MAX_FILE_SET_ENTRIES)
+      const place = this.#below(folder, entry.name);
+      const isPassed =
+        place.isGlobbed && (this.#isTakenWhole(place.real) || !(isWanted(place) || (!entry.isFile() && this.#reaches(child))));
+      if (name !== real && (this.#entriesBelowLinks += isPassed ? PASSED_WEIGHT : 1) > MAX_FILE_SET_ENTRIES)
         return this.#refuse(
           name,
           `is behind a symbolic link, and links lead to more than ${MAX_FILE_SET_ENTRIES} files`,
           'pack it with tar',
         );
-      const place = this.#below(folder, entry.name);
       await shareEventLoop();
-      await this.#guarded(place, () => this.#visitEntry(place, entry, inputs?.get(entry.name)));
+      if (!isPassed) await this.#guarded(place, () => this.#visitEntry(place, entry, inputs?.get(entry.name)));
     }
     if (inputs && (name === real || isOuter(given))) this.#addDeletedIn(folder, inputs, new Set(entries.map((entry) => entry.name)));
 
@@ -239,7 +247,10 @@ class OutputFinder {
   }
 
   #namesPathIn(folder: string): boolean {
-    return this.#required.size > 0 || this.#named.values().some((name) => name.startsWith(join(folder, '')));
+    return (
+      (folder === '' ? this.#required.size > 0 : this.#required.has(folder)) ||
+      this.#named.values().some((name) => name.startsWith(join(folder, '')))
+    );
   }
 
   async #visitEntry(place: Place, entry: Dirent | Stats, input: Input): Promise<void> {
@@ -296,17 +307,23 @@ class OutputFinder {
     else this.#refuse(name, 'is a symbolic link to a name that is not UTF-8', 'remove it');
   }
 
-  /** Whether a pattern matches this link, or leads through it as in a shell. */
+  /** Whether a pattern matches this link, or leads through it as in a shell. The pattern `.` finds every file under its real name. */
   #reaches(link: string): boolean {
+    if (this.#literals.has('')) return false;
     return this.#isTakenWhole(link) || patternsBehind(this.#search.patterns ?? [], link).length > 0;
   }
 
-  /** The sandbox has already judged the writes behind a link that leads out. */
+  /** The sandbox has judged the writes behind a link that leads out, if a pattern reaches that link under its real name. */
   async #visitBehind(place: Place): Promise<void> {
     const { workdir, seenAs } = this.#search;
     const end = isOuter(place) ? undefined : await resolveLink(workdir, place.real, seenAs);
+    if (end?.kind === 'none' && !end.isMissing && !this.#reaches(place.real))
+      this.#refuse(place.name, `is a symbolic link that ${end.problem}`, 'write to a folder, or name your link with --input');
     if (end === undefined || end.kind === 'none' || end.name === '') return;
-    return this.#visitEnd(place, { real: end.name, stats: lstatSync(path.join(workdir, end.name)), outerInput: undefined });
+    return this.#visitEnd(
+      { ...place, isGlobbed: true },
+      { real: end.name, stats: lstatSync(path.join(workdir, end.name)), outerInput: undefined },
+    );
   }
 
   async #visitEnd(place: Place, { real, stats, outerInput }: LinkEnd): Promise<void> {

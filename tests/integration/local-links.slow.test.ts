@@ -140,6 +140,26 @@ it.for([
   expect([(await run('--input out')).code, (await shell('cat results/out/a.csv')).stdout]).toEqual([0, '1\n']);
 });
 
+it.for(['', '--output .'])('a cache behind a link that leaves the project is no output with "%s"', async (flags) => {
+  const { shell } = await project('mkdir $FAR/t $FAR/lib; ln -s $FAR/t target; ln -s $FAR/lib lib');
+  const script = 'mkdir lib/__pycache__; touch lib/__pycache__/a.pyc target/CACHEDIR.TAG target/a.o out';
+  const run = await shell(`corpgrid run ${flags} -- sh -c '${script}' && ls results/out`);
+  expect(run, run.stderr).toMatchObject({ code: 0, stdout: 'results/out\n', warnings: [] });
+});
+
+it('an output behind two links is not lost', async () => {
+  const { shell } = await project('true');
+  const script = 'mkdir -p .w /tmp/w a/b; ln -s .w out; ln -s /tmp/w .w/sub; touch a/b/c.csv out/sub/d.csv';
+  const run = await shell(`corpgrid run --output '*/*/*.csv' -- sh -c '${script}'`);
+  expect(run).toMatchObject({ code: 1, stderr: expect.stringContaining('out/sub') });
+});
+
+it('says that it cannot search all sources for a withheld variable', async () => {
+  const { shell } = await project('for n in $(seq 301); do : > $n.sh; done');
+  const run = await shell("API_TOKEN=made-up-value corpgrid run -- sh -c 'for each in *.sh; do . ./$each; done'");
+  expect(run).toMatchObject({ code: 0, stderr: expect.stringContaining('not checked: shard 0 used too many source files') });
+});
+
 it('returns what a shard writes through a link in its folder, and an absolute link to it', async () => {
   const { shell } = await project('mkdir a $FAR/scratch; echo 1 > a/in; ln -s $FAR/scratch a/out');
   const run = await shell(

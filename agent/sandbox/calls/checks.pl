@@ -67,8 +67,8 @@ sub check_end {
     # Python does not open a source whose bytecode is current.
     my $source = $real =~ s{/__pycache__(/[^./]+)\.[^/]*\.pyc\z}{$1.py}r;
     return if $how != $STARTS && $source !~ $SOURCE || substr($source, length(in_work($real) ? $work : $home)) =~ $FOREIGN_CODE;
-    # Further sources do not make the record incomplete, because no missing file is lost.
-    $sources{$source} = 1 if keys %sources < $MAX_NAMES && length $source < 256;
+    if (keys %sources < $MAX_NAMES && length $source < 256) { $sources{$source} = 1 }
+    elsif (!$sources{$source}) { tell_use('incomplete', 'sources') }
   }
 }
 

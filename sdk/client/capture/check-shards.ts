@@ -43,6 +43,10 @@ const SETTINGS_FOLDER = /^\.(config|local)(\/|$)/;
 
 const differenceAt = (kind: Difference['kind'], location: string): Difference => ({ kind, location, named: location });
 
+function subjectsOf(observations: readonly Observation[], wanted: Observation[0]): string[] {
+  return observations.flatMap(([kind, subject]) => (kind === wanted ? subject : []));
+}
+
 export class ShardChecker {
   readonly disk: UserDisk;
   readonly #origin: JobOrigin;
@@ -108,10 +112,8 @@ export class ShardChecker {
     ];
     const isRepairable = ({ kind }: Difference): boolean => REPAIRABLE.some((each) => each === kind);
     const isRecorded = failed || counted.some((record) => record.device === device);
-    const { root, scope } = this.#origin;
-    const matters = (gap: string): boolean => gap !== 'repository' || (scope !== 'project' && repositoryOf(path.dirname(root)) !== null);
-    const incomplete =
-      observations.find(([kind, gap]) => kind === 'incomplete' && matters(gap))?.[1] ?? UNCOMPARED.find((gap) => found.has(gap));
+    const gaps = subjectsOf(observations, 'incomplete');
+    const incomplete = gaps.find((gap) => this.#matters(gap, observations)) ?? UNCOMPARED.find((gap) => found.has(gap));
     return {
       shard,
       seconds,
@@ -122,12 +124,26 @@ export class ShardChecker {
     };
   }
 
+  /** Whether this gap in a record can hide a difference from this machine. */
+  #matters(gap: string, observations: readonly Observation[]): boolean {
+    const { root, scope } = this.#origin;
+    if (gap === 'sources') return this.#searchesSources(observations);
+    return gap !== 'repository' || (scope !== 'project' && repositoryOf(path.dirname(root)) !== null);
+  }
+
+  #searchesSources(observations: readonly Observation[]): boolean {
+    return this.#packagesOf(observations).length > 0 || (this.#origin.withheldVariables?.length ?? 0) > 0;
+  }
+
+  #packagesOf(observations: readonly Observation[]): string[] {
+    return this.#origin.scope === 'user' && this.#origin.software === 'machine' ? subjectsOf(observations, 'packages') : [];
+  }
+
   /** The withheld variables and the system's Python packages that the command or its sources name, and that the shard lacked. */
   #named(observations: readonly Observation[]): Difference[] {
-    const subjectsOf = (wanted: string): string[] => observations.flatMap(([kind, subject]) => (kind === wanted ? subject : []));
-    const packages = this.#origin.scope === 'user' && this.#origin.software === 'machine' ? subjectsOf('packages') : [];
-    if (packages.length === 0 && !this.#origin.withheldVariables?.length) return [];
-    const { variables, modules } = this.#sources.needsOf(subjectsOf('source'));
+    if (!this.#searchesSources(observations)) return [];
+    const packages = this.#packagesOf(observations);
+    const { variables, modules } = this.#sources.needsOf(subjectsOf(observations, 'source'));
     const present = new Set(packages.flatMap((subject) => subject.slice(subject.indexOf('\n') + 1).split('/')));
     const absent = packages.length === 0 ? [] : modules.filter((name) => !present.has(name));
     const software = absent.flatMap((name) => (this.#systemModules ??= systemModules(this.disk)).get(name) ?? []);

@@ -95,6 +95,7 @@ export async function withMissed(files: CapturedFiles, marked: readonly CheckedS
 /** @throws GridError if these files have git objects with withheld contents, unless the user agrees */
 export async function confirmHistory({ base, tree }: CapturedFiles): Promise<void> {
   for (const [repository, files] of byRepository([...tree.files.keys()].filter((location) => !base.secrets.isNamed(location)))) {
+    if (base.secrets.isNamed(repository)) continue;
     const folder = shortPath(repository, base.capture);
     const names = withheldIn(repository, files, base)?.map((location) => shortPath(location, base.capture)) ?? [
       'files that git cannot list',

@@ -24,6 +24,7 @@ const GAPS: Readonly<Record<string, string>> = {
   resumed: 'continued from a checkpoint',
   saved: 'lacked a file that has been saved since the submission',
   silent: 'read a standard input that is open but has no data yet; --stdin waits for its end',
+  sources: 'used too many source files to search them all for withheld variables and missing packages',
   unrecorded: 'ran on a machine that cannot watch commands, or a restart lost the record',
 };
 

@@ -1,17 +1,18 @@
-import { readFileSync } from 'node:fs';
 import path from 'node:path';
 
 import { ifPossible } from '#runtime/errors.ts';
+import { openSync } from '#runtime/files/file-platform.ts';
 import { pathProblem } from '#runtime/files/relative-path.ts';
 
 import { sharedPattern } from '../file-rules/patterns.ts';
 import { isPackageFile } from '../file-rules/secrets.ts';
 import type { JobOrigin } from '../pack/job-origin.ts';
-import type { LocalDisk } from './local-disk.ts';
+import type { LocalDisk, LocalFile } from './local-disk.ts';
 
 /** No sandbox sees a program read a variable, or Python pass over a module. So the command and the sources that a shard used are searched. */
 
-const MAX_SOURCE_BYTES = 8_000_000;
+const PART_BYTES = 8_000_000;
+const CONTEXT_BYTES = 256;
 const USES_ENVIRONMENT = sharedPattern('usesEnvironment');
 const VARIABLE_READ = new RegExp(sharedPattern('variableRead'), 'g');
 /** The files in which `$NAME` is a variable of the environment, by their path or their first line. */
@@ -74,7 +75,24 @@ export class UsedSources {
 
   #textOf(name: string): string {
     const file = this.#disk.find(path.resolve(this.#origin.root, name));
-    return (file && file.stats.size <= MAX_SOURCE_BYTES ? ifPossible(() => readFileSync(file.real, 'latin1')) : undefined) ?? '';
+    return (file && ifPossible(() => excerptOf(file, this.#origin.withheldVariables ?? []))) ?? '';
+  }
+}
+
+/** The start of a file. Of the rest, such as a large program has, it keeps the surroundings of each word's first occurrence in each part. */
+function excerptOf({ real, stats }: LocalFile, words: readonly string[]): string {
+  const buffer = Buffer.allocUnsafe(Math.min(stats.size, PART_BYTES));
+  const file = openSync(real);
+  try {
+    const texts = [buffer.toString('latin1', 0, file.read(buffer, buffer.length, 0))];
+    for (let start = PART_BYTES; start < stats.size && words.length > 0; start += PART_BYTES - CONTEXT_BYTES) {
+      const part = buffer.subarray(0, file.read(buffer, buffer.length, start - CONTEXT_BYTES));
+      const found = words.flatMap((word) => [part.indexOf(word), part.indexOf(`\0${word}\0`)]).filter((at) => at >= 0);
+      texts.push(...found.map((at) => part.toString('latin1', Math.max(0, at - CONTEXT_BYTES), at + CONTEXT_BYTES)));
+    }
+    return texts.join('\n');
+  } finally {
+    file.close();
   }
 }
 

@@ -12,9 +12,6 @@ import { isLeftToCheck, leftOutLines, TOOL_FILE } from './left-out.ts';
 import type { Packing } from './packing.ts';
 import { type FoundFile, isFolder } from './walk-files.ts';
 
-/** The most shard files that are recorded. For further ones, a warning cannot say that the file belongs to another shard. */
-const MAX_FILES = 10_000;
-
 /**
  * Where a job's files came from. It stays on this machine, for the comparison with what the job's shards missed. Local paths are absolute.
  */
@@ -106,7 +103,6 @@ export function originOf(packing: Packing, job: FileWork, shardFiles: readonly F
   const given = path.resolve(folder, typeof workdir === 'string' ? workdir : '.');
   const root = isFolder(given) ? given : folder;
   const command = [job.run].flat().join(' ');
-  const own = shardFiles.slice(0, MAX_FILES);
   const shared = inputs.map((name) => path.resolve(folder, name)).map((location) => ({ path: placeOf(packing, location), location }));
   const isLinked = (name: string, location: string): boolean =>
     packing.options.startsLikeUser === true &&
@@ -116,8 +112,8 @@ export function originOf(packing: Packing, job: FileWork, shardFiles: readonly F
     root,
     folder,
     inputs: shared.map((file) => file.path),
-    shardFiles: own.map((file) => file.path),
-    moved: [...shared, ...new Set(own)]
+    shardFiles: shardFiles.map((file) => file.path),
+    moved: [...shared, ...new Set(shardFiles)]
       .filter((file) => file.location !== path.join(root, file.path))
       .map((file) => [file.path, file.location]),
     copies: shared.flatMap(({ path: name, location }) => (isLinked(name, location) ? name : [])),
@@ -129,7 +125,7 @@ export function originOf(packing: Packing, job: FileWork, shardFiles: readonly F
     exclude: job.exclude,
     declares: environment && environment.capture !== true ? (environment.npm === undefined ? 'other' : 'npm') : undefined,
     command,
-    needsOwnFile: own.length > 0 && !OWN_FILE.test([command, ...Object.values(job.env ?? {})].join(' ')),
+    needsOwnFile: shardFiles.length > 0 && !OWN_FILE.test([command, ...Object.values(job.env ?? {})].join(' ')),
     mayCapture:
       root === given &&
       captureObstacle(packing, job) === undefined &&

@@ -6,10 +6,12 @@ import { followLinks } from '#contract/data/input-links.ts';
 import { OUTER_OUTPUTS } from '#contract/environments/capture.ts';
 import { declaredBy } from '#contract/jobs/results-layout.ts';
 import { ifPossible } from '#runtime/errors.ts';
-import { patternsBehind } from '#runtime/files/glob.ts';
+import { literalOf, patternsBehind } from '#runtime/files/glob.ts';
+import { parentsOf } from '#runtime/files/relative-path.ts';
 
 import type { CapturedLayers } from '../captured-layers.ts';
 import { walkFolder } from '../walk-folder.ts';
+import { CACHE_TAGS } from '../working-directory.ts';
 import { CACHE_FOLDER, leadsToUser } from './outer-writes.ts';
 
 /** Finds the outputs that a command has written through a link which leads out of its working directory. No search collects them. */
@@ -36,7 +38,7 @@ async function leavesAt(top: string): Promise<Map<string, Stats>> {
   return leaves;
 }
 
-/** Without patterns, every file is an output unless it is hidden or in a cache. */
+/** Without patterns, or with `.`, every file is an output unless it is hidden or in a cache. */
 const isVisible = (name: string): boolean => name.split('/').every((part) => !part.startsWith('.') && !CACHE_FOLDER.test(part));
 
 /** Returns those of the first such link. @param isGiven whether a file is as the command got it, or is collected in another way */
@@ -56,16 +58,23 @@ export async function writesBehindLinks(
   // The search for outputs refuses a link of the command, unless only a wildcard leads through it.
   const written = patterns.some((pattern) => pattern.includes('/')) ? await leavesAt(changes ?? workdir) : [];
   const made = [...written].flatMap(([name, stats]) => (stats.isSymbolicLink() ? name.slice(1) : []));
-  const isDeclared = declaredBy(patterns);
-  const isOutput = patterns.length === 0 ? isVisible : isDeclared;
+  const named = patterns.filter((pattern) => literalOf(pattern) !== '');
+  const isDeclared = declaredBy(named);
+  const isSwept = (name: string): boolean => (patterns.length === 0 || named.length < patterns.length) && isVisible(name);
+  const leavesByEnd = new Map<string, Map<string, Stats>>();
   for (const link of new Set([...given, ...made])) {
-    if (!isOutput(link) && patternsBehind(patterns, link).length === 0) continue;
+    if (!isSwept(link) && !isDeclared(link) && patternsBehind(named, link).length === 0) continue;
     const end = followLinks(path.join(view.workdir, link), targetOf);
     if (end === undefined || leadsToUser([end], view.workdir)) continue;
-    const locations = [...(await leavesAt(`${outside}${end}`))].flatMap(([rest, stats]) => {
+    const leaves = leavesByEnd.get(end) ?? (await leavesAt(`${outside}${end}`));
+    leavesByEnd.set(end, leaves);
+    const isInCache = (rest: string): boolean =>
+      ['', ...parentsOf(rest)].some((folder) => CACHE_TAGS.values().some((tag) => leaves.has(`${folder}/${tag}`)));
+    const locations = [...leaves].flatMap(([rest, stats]) => {
       const location = path.join(end, rest);
+      const isOutput = isDeclared(link + rest) || (isSwept(link + rest) && !isInCache(rest));
       const isCollected = view.hasOuterOutputs === true && isDeclared(OUTER_OUTPUTS + location);
-      return isOutput(link + rest) && !isCollected && !isGiven(location, stats) ? location : [];
+      return isOutput && !isCollected && !isGiven(location, stats) ? location : [];
     });
     if (locations.length > 0) return { link, isInput: given.has(link), locations: locations.sort() };
   }

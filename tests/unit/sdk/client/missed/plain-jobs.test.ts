@@ -151,6 +151,10 @@ describe.runIf(process.platform === 'linux')('a plain job', () => {
     expect(await reading(name, text, command)).toMatch(/needed the variable API_KEY.*Add --env API_KEY$/);
   });
 
+  it('finds a withheld variable at the end of a large program', async () => {
+    expect(await reading('solver', `\x7fELF\0getenv\0${'x'.repeat(17_000_000)}\0API_KEY\0`)).toMatch(/needed the variable API_KEY/);
+  });
+
   it.each([
     ['a.py', 'import os\nAPI_KEY = os.environ.get("OTHER")\n# os.environ["API_KEY"]'],
     ['b.py', 'print(row["API_KEY"])'],
