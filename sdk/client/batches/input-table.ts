@@ -63,7 +63,13 @@ async function readCsv(source: TextSource, wanted: readonly string[]): Promise<I
   // Spreadsheets export the empty rows below a table if those have a format.
   const [first, ...others] = all.slice(0, all.findLastIndex(({ cells }) => usedWidthOf(cells) > 0) + 1);
   if (first === undefined) return { names: [], columns: [], rows: [] };
-  const header = headerOf(first, silent, wanted);
+  const cellNames = first.cells.map(columnNameOf);
+  // Unlike a job's columns, these may share a name.
+  const named = headerOf({ ...first, cells: cellNames.map((name, at) => (cellNames.indexOf(name) === at ? name : '')) }, silent, wanted);
+  // The last columns may have no name. But in rows of unequal length, a value there may come from an unquoted delimiter.
+  const isRegular = others.every(({ cells }) => cells.length === cellNames.length || usedWidthOf(cells) === 0);
+  const usedWidth = (isRegular ? others : []).reduce((most, { cells }) => Math.max(most, usedWidthOf(cells)), usedWidthOf(cellNames));
+  const header = { ...named, usedWidth };
   // An empty line is a row only in a table of one column.
   const records = others.filter(({ cells }) => header.usedWidth === 1 || cells.length > 1 || usedWidthOf(cells) > 0);
   const width = records.reduce((most, { cells }) => Math.max(most, cells.length), first.cells.length);
@@ -81,7 +87,7 @@ async function readCsv(source: TextSource, wanted: readonly string[]): Promise<I
     if (!isEmpty) checkRecord(record, header, source.name);
     return { where: `line ${record.line}`, values: record.cells, text: textOf(record), isBlank: isEmpty && header.usedWidth > 1 };
   });
-  const names = first.cells.slice(0, header.usedWidth).map(columnNameOf);
+  const names = cellNames.slice(0, usedWidth);
   const lineEnd = LINE_END.exec(lines[first.line - 2 + linesOf(first.cells)] ?? '')?.[0] ?? '\n';
   const head = lines.slice(0, first.line - 1).join('') + textOf(first);
   return { names, columns: names, rows, csv: { head, delimiter, lineEnd, encoding } };

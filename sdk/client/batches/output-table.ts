@@ -26,10 +26,19 @@ export function freeNames(added: readonly string[], { columns }: InputTable): st
 
 function* jsonLines({ columns, rows, csv }: InputTable, names: readonly string[], added: AddedCells): Generator<string> {
   const field = (name: string | undefined, json: string): string => `${JSON.stringify(name)}:${json}`;
+  // A reader of JSON keeps only one field of each name.
+  const taken = new Set([...columns, ...names]);
+  const keys = columns.map((name, at) => {
+    if (name !== '' && columns.indexOf(name) === at) return name;
+    let key = `${name || 'column'} ${at + 1}`;
+    while (taken.has(key)) key += '_';
+    taken.add(key);
+    return key;
+  });
   const fieldsOf = ({ text, values }: InputRow): string[] =>
     csv === undefined
       ? [text.slice(1, -1).trim()].filter((fields) => fields !== '')
-      : columns.map((name, at) => field(name || `column ${at + 1}`, JSON.stringify(values[at] ?? '')));
+      : keys.map((key, at) => field(key, JSON.stringify(values[at] ?? '')));
   for (const [n, row] of rows.entries())
     yield `{${[...fieldsOf(row), ...added(n).map((cell, at) => field(names[at], cell?.json ?? 'null'))].join(',')}}\n`;
 }

@@ -201,7 +201,7 @@ export function placeholdersOf(flags: QuestionFlags): string[] {
 /**
  * Returns a function that gives the filler of a row's placeholders. That returns '' if the row has no text for a template.
  *
- * @throws GridError BAD_CONFIGURATION if a placeholder is unknown, or a question has none of a row's contents
+ * @throws GridError BAD_CONFIGURATION if a placeholder is unknown or ambiguous, or a question has none of a row's contents
  */
 export function rowFiller(
   { names, labels = [], rows }: InputTable,
@@ -212,7 +212,7 @@ export function rowFiller(
   const resolve = resolverOf(all);
   // For files, `{Text}` more likely means a column of a table that was not read as one.
   const positionOf = (written: string): number => all.indexOf(labels.length > 0 ? written : (resolve(written) ?? written));
-  const named = names.filter((name) => name !== '').map((name) => `{${name}}`);
+  const named = [...new Set(names)].filter((name) => name !== '').map((name) => `{${name}}`);
   const orTable = labels.length > 0 ? '; if the file is a table, give it as --csv, or say so in the form' : '';
   const fix = `write one of ${listed(named, 20)}${orTable}`;
   const unusual = names.filter((name) => name !== '' && !NAME.test(name));
@@ -220,6 +220,9 @@ export function rowFiller(
   for (const [whole, escaped, doubled, single] of bracesOf(flags)) {
     if (escaped === undefined && positionOf(doubled ?? single ?? whole) < 0 && (single === undefined || isName(single)))
       throw badFlag('--prompt', `${whole} is not a placeholder of this table`, `${fix}. ${ESCAPING}`);
+    const name = names[positionOf(doubled ?? single ?? whole)];
+    if (name !== undefined && names.indexOf(name) !== names.lastIndexOf(name))
+      throw badFlag('--prompt', `${whole} is ambiguous, because several columns are named "${name}"`, 'rename the one that is meant');
   }
   const positionsIn = (prompt: string): number[] =>
     placeholdersOf({ prompt })
