@@ -1,6 +1,6 @@
 import path from 'node:path';
 
-import { stampFiles } from '#agent/access/file-stamp.ts';
+import { watchFiles } from '#agent/access/file-stamp.ts';
 import { openJobAccess } from '#agent/access/job-access.ts';
 import { openSoftware } from '#agent/access/software-folders.ts';
 import { attemptActor } from '#agent/attempt/attempt.actor.ts';
@@ -143,7 +143,7 @@ export async function startAgent(options: AgentOptions): Promise<Agent> {
       args: {
         capabilities,
         upstreams,
-        stampFiles: (command) => stampFiles(options, command),
+        watchFiles: (command) => watchFiles(options, command, host.clock.wall()),
         vitals: limits.vitals,
         watchVitals: limits.watch(watch),
         readLoad: sensors.readLoad,

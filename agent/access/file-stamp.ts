@@ -1,6 +1,8 @@
 import { spawn } from 'node:child_process';
-import { createHash } from 'node:crypto';
+import { createHash, randomUUID } from 'node:crypto';
 import { once } from 'node:events';
+import path from 'node:path';
+import { fileURLToPath } from 'node:url';
 
 import type { AttemptSpec } from '#contract/agent/agent-link.ts';
 import type { FileStamp } from '#contract/inference/generation-end.ts';
@@ -11,51 +13,113 @@ import type { OwnerAccess } from './job-access.ts';
 interface OwnerFolders {
   readonly access?: OwnerAccess | undefined;
   readonly software?: readonly string[] | undefined;
+  readonly stateFolder: string;
 }
 
-/** A request waits for the listing, and the watchdog of its engine allows a minute. */
+export interface WeightsQuery {
+  readonly mounts: readonly { readonly inside: string; readonly host: string }[];
+  readonly software: readonly string[];
+  /** The paths in the command, and those that the server shows. Both are those of the sandbox. */
+  readonly named: readonly string[];
+  readonly shown: readonly string[];
+  /** The folder of the known hashes. */
+  readonly cache: string;
+}
+
+export interface HashedWeights {
+  readonly digest: string;
+  /** When one of the files last changed, in ms since 1970. */
+  readonly changedAt: number;
+}
+
+/** Identifies a server's files, given the paths that it shows. Never rejects. */
+export type IdentifyFiles = (shown: readonly string[]) => Promise<FileStamp>;
+
+const HASHER = fileURLToPath(new URL('./hash-weights.main.ts', import.meta.url));
+/** For a listing, and for one step of the hashing. */
 const TIMEOUT_MS = 30_000;
-/** Any write or replacement gives a file another change time or inode. */
-const CHANGES = '%p %i %s %T@ %C@';
-/** Each client of sshfs numbers the inodes itself. */
-const SHARED_CHANGES = '%p %s %T@ %C@';
-/** A job has chosen the paths after `--`, which must stay in /usr. */
-const listing = (format: string): string => `for top; do
+/** Some file systems round their times. */
+const ROUNDING_MS = 2_000;
+/** A job has chosen the paths after `--`, which must stay in /usr. Any write or replacement gives a file another change time or inode. */
+const LISTING = `for top; do
   test "$top" != -- || { named=1; continue; }
   test -z "$named" || case $(realpath -- "$top") in /usr/*) ;; *) continue ;; esac
-  test ! -e "$top" || find -H "$top" -type d \\( -readable -o -prune \\) -o -printf '${format}\\n' || exit
+  test ! -e "$top" || find -H "$top" -type d \\( -readable -o -prune \\) -o -printf '%p %i %s %T@ %C@\\n' || exit
 done`;
-const IS_LOCAL = 'df --local -- "$1"';
-const LOCATE_REMOTE = 'echo "$@" && df --output=source -- "$@"';
-/** The containers of one host have the same boot id. */
-const LOCATE_LOCAL = `cat /proc/sys/kernel/random/boot_id && for top; do stat -Lc '%n %d %i' -- "$top" || exit; done`;
-const SYSTEM_PATH = /(?<![\w/.])\/usr\/[^\s"'`\\:;,()|&<>]+/g;
+const ABSOLUTE_PATH = /(?<![\w/.])\/[^\s"'`\\:;,()|&<>]+/g;
+/** They name folders of programs. */
+const SEARCH_PATHS = new Set(['PATH', 'LD_LIBRARY_PATH', 'PYTHONPATH', 'CUDA_HOME']);
+
+/** A path with a space is found only at the end of a word. */
+const pathsIn = (words: readonly string[]): string[] =>
+  words.flatMap((word) => [...(word.match(ABSOLUTE_PATH) ?? []), ...(/(?<=^|=)\/.*/.exec(word) ?? [])]);
+
+function mountsOf({ access }: OwnerFolders, { process }: AttemptSpec): WeightsQuery['mounts'] {
+  const mounted = access?.folders.filter(({ name }) => process?.access?.mounts?.includes(name)) ?? [];
+  return mounted.map(({ name, path: host }) => ({ inside: `/data/${name}`, host }));
+}
+
+/** Call it when the server starts. Nothing is hashed before the first use of the result. @param startedAt by the wall clock */
+export function watchFiles(owner: OwnerFolders, command: AttemptSpec, startedAt: number): IdentifyFiles {
+  const atStart = stampFiles(owner, command);
+  const known = new Map<string, Promise<FileStamp>>();
+  const unknown = randomUUID();
+  async function identify(shown: readonly string[]): Promise<FileStamp> {
+    const first = await atStart;
+    const hashed = await hashWeights(owner, command, shown).catch(() => undefined);
+    // The files may have been replaced before the server read them, or after.
+    const second = await stampFiles(owner, command);
+    const isAsLoaded = hashed !== undefined && ((first !== undefined && first === second) || hashed.changedAt < startedAt - ROUNDING_MS);
+    const mayDownload = (command.process?.access?.hosts?.length ?? 0) > 0;
+    return { source: mayDownload ? undefined : first && second && first + second, contents: isAsLoaded ? hashed.digest : unknown };
+  }
+  return (shown) => {
+    const key = shown.join('\n');
+    const stamp = known.get(key) ?? identify(shown);
+    known.set(key, stamp);
+    return stamp;
+  };
+}
 
 /**
  * Identifies the files from which a command may load weights on this machine: its inputs, environment and shared folders, the folders of
- * `--software`, and the paths below /usr that it names. Undefined if the command may download others, or if they cannot be
- * listed. Never rejects.
+ * `--software`, and the paths below /usr that it names. Undefined if they cannot be listed.
  */
-export async function stampFiles(owner: OwnerFolders, command: AttemptSpec): Promise<FileStamp | undefined> {
-  const { argv = [], env = {}, bundles = [], environment, access } = command.process ?? {};
-  const { hosts = [], mounts = [] } = access ?? {};
-  if (hosts.length > 0) return undefined;
-  const shared = owner.access?.folders.flatMap(({ name, path }) => (mounts.includes(name) ? path : [])) ?? [];
-  const named = [...argv, ...Object.values(env)].join(' ').match(SYSTEM_PATH) ?? [];
-  const signal = AbortSignal.timeout(TIMEOUT_MS);
-  const digestOf = (script: string, tops: readonly string[]) => outputDigest(script, tops, signal).catch(() => undefined);
-  const [files, ...local] = await Promise.all([
-    digestOf(listing(CHANGES), [...shared, ...(owner.software ?? []), '--', ...named]),
-    ...shared.map((top) => digestOf(IS_LOCAL, [top])),
-  ]);
-  if (files === undefined) return undefined;
-  // A local folder beside a network folder would keep two machines from comparing that.
-  const remote = shared.filter((_, at) => local[at] === undefined);
-  const [locate, tops] = remote.length > 0 ? [LOCATE_REMOTE, remote] : [LOCATE_LOCAL, shared];
-  const [storage, mounted] = await Promise.all([digestOf(locate, tops), digestOf(listing(SHARED_CHANGES), tops)]);
-  if (mounted === undefined) return undefined;
+async function stampFiles(owner: OwnerFolders, command: AttemptSpec): Promise<string | undefined> {
+  const { argv = [], env = {}, bundles = [], environment } = command.process ?? {};
+  const named = pathsIn([...argv, ...Object.values(env)]).filter((name) => name.startsWith('/usr/'));
+  const tops = [...mountsOf(owner, command).map(({ host }) => host), ...(owner.software ?? []), '--', ...named];
+  const files = await outputDigest(LISTING, tops, AbortSignal.timeout(TIMEOUT_MS)).catch(() => undefined);
   const all = JSON.stringify([environment?.archive.sha256, bundles.map(({ body }) => body.sha256), files]);
-  return { source: createHash('sha256').update(all).digest('hex').slice(0, 16), storage, mounted };
+  return files && createHash('sha256').update(all).digest('hex').slice(0, 16);
+}
+
+/** Rejects if a file cannot be read. */
+async function hashWeights(owner: OwnerFolders, command: AttemptSpec, shown: readonly string[]): Promise<HashedWeights> {
+  const { argv = [], env = {} } = command.process ?? {};
+  const query: WeightsQuery = {
+    mounts: mountsOf(owner, command),
+    software: owner.software ?? [],
+    named: pathsIn([...argv, ...Object.entries(env).flatMap(([name, value]) => (SEARCH_PATHS.has(name) ? [] : value))]),
+    shown,
+    cache: path.join(owner.stateFolder, 'file-hashes'),
+  };
+  const child = spawn(process.execPath, [HASHER], { env: {}, stdio: ['pipe', 'pipe', 'ignore'] });
+  const silence = new AbortController();
+  const timer = setTimeout(() => silence.abort(), TIMEOUT_MS);
+  let output = '';
+  child.stdin.on('error', () => {}).end(JSON.stringify(query));
+  child.stdout.on('data', (chunk: Buffer) => {
+    output = (output + chunk.toString()).trimStart();
+    timer.refresh();
+  });
+  try {
+    await once(child, 'close', { signal: silence.signal });
+  } finally {
+    clearTimeout(timer);
+    child.kill('SIGKILL');
+  }
+  return JSON.parse(output) as HashedWeights;
 }
 
 /** A child process reads the folders, because a network file system may hang. Undefined if the script fails. */

@@ -1,3 +1,4 @@
+import type { IdentifyFiles } from '#agent/access/file-stamp.ts';
 import type { AttemptArgs } from '#agent/attempt/attempt.actor.ts';
 import type { AttemptProtocol } from '#agent/attempt/attempt.protocol.ts';
 import type { BulkWork } from '#agent/bulk/bulk-work.ts';
@@ -17,7 +18,6 @@ import type { AgentHello, AttemptSpec, Capabilities, FromAgent, ToAgent } from '
 import type { LimitSet } from '#contract/agent/machine-limits.ts';
 import type { Vitals } from '#contract/agent/vitals.ts';
 import type { WakeOrder } from '#contract/agent/wake.ts';
-import type { FileStamp } from '#contract/inference/generation-end.ts';
 import type { ObjectRef, SignedRequest } from '#contract/primitives.ts';
 import type { ActorDefinition } from '#runtime/actor/actor.ts';
 import type { KeyPair } from '#runtime/identity/keys.ts';
@@ -37,7 +37,7 @@ export interface LinkArgs {
   readonly capabilities: Capabilities;
   readonly upstreams?: UpstreamOffers | undefined;
   /** Identifies the files that the command of a model server may load now. */
-  readonly stampFiles?: ((command: AttemptSpec) => Promise<FileStamp | undefined>) | undefined;
+  readonly watchFiles?: ((command: AttemptSpec) => IdentifyFiles) | undefined;
   /** The vitals at the agent's start. */
   readonly vitals: Vitals;
   /** Reports later vitals, until the returned function is called. */

@@ -13,7 +13,6 @@ import { ceilingsOf } from '#contract/agent/machine-limits.ts';
 import { isDiskFull, isWantedBack, type Vitals } from '#contract/agent/vitals.ts';
 import { ENTERED } from '#contract/exec/entered.ts';
 import { savingMs } from '#contract/exec/workspace.ts';
-import type { FileStamp } from '#contract/inference/generation-end.ts';
 import { SERVER_UNLOADED } from '#contract/inference/model-server.ts';
 import { fenceText, type Fence, MIB } from '#contract/primitives.ts';
 
@@ -349,8 +348,8 @@ export class LinkAttempts {
     };
     const release = (): void => this.release(command, SERVER_UNLOADED);
     const args = { job, command: process?.argv ?? [], host: modelArgs.host, offers, fail, release };
-    const stampFiles = async (): Promise<FileStamp | undefined> => this.#args.stampFiles?.(command);
-    return process?.server && new SandboxServer({ ...args, stampFiles, order: process.server });
+    const watchFiles = () => this.#args.watchFiles?.(command);
+    return process?.server && new SandboxServer({ ...args, watchFiles, order: process.server });
   }
 
   /** False if the agent is being stopped, in which case the same signal may have ended a program early (host-signal.ts). */

@@ -1,5 +1,6 @@
 import type { Dispatcher } from 'undici';
 
+import type { IdentifyFiles } from '#agent/access/file-stamp.ts';
 import type { RunningProcess } from '#agent/drivers/driver.ts';
 import type { StartEngine } from '#agent/inference/engine.ts';
 import { createHttpClient, type HttpClient, ServedError } from '#agent/inference/http-engine/http-client.ts';
@@ -9,7 +10,6 @@ import { sharesContext } from '#agent/inference/upstream/shared-context.ts';
 import { upstreamRequests } from '#agent/inference/upstream/upstream-backend.ts';
 import { describeCards, type ListedModel, modelCards } from '#agent/inference/upstream/upstream-models.ts';
 import { UNKNOWN_TRAITS, type UpstreamTraits } from '#agent/inference/upstream/upstream-traits.ts';
-import type { FileStamp } from '#contract/inference/generation-end.ts';
 import type { ServerOrder } from '#contract/inference/model-server.ts';
 import type { Cancellable, Host } from '#runtime/actor/host.ts';
 import { pause } from '#runtime/actor/pause.ts';
@@ -32,8 +32,8 @@ export interface SandboxServerArgs {
   readonly command: readonly string[];
   readonly host: Host;
   readonly offers: UpstreamOffers | undefined;
-  /** Identifies the files that the server may load now, unless they are unknown. */
-  readonly stampFiles: () => Promise<FileStamp | undefined>;
+  /** Called when the server starts. */
+  readonly watchFiles: () => IdentifyFiles | undefined;
   /** These end the attempt, with and without a failure. */
   readonly fail: (reason: string) => void;
   readonly release: () => void;
@@ -97,11 +97,8 @@ export class SandboxServer {
   }
 
   async #offerWhenReady(process: RunningProcess): Promise<void> {
-    const { job, order, command, host, offers, stampFiles } = this.#args;
-    const atStart = stampFiles();
-    let stamp: Promise<FileStamp | undefined> | undefined;
-    // The files may be replaced before the server reads them, so the first request of a batch stamps them again.
-    const files = () => (stamp ??= Promise.all([atStart, stampFiles()]).then(joinStamps));
+    const { job, order, command, host, offers, watchFiles } = this.#args;
+    const files = watchFiles();
     const outages = { lastAt: host.clock.wall() };
     const startedAt = host.clock.now();
     if (process.sandbox?.()?.isProxyPort?.(order.port) === true)
@@ -172,10 +169,6 @@ export class SandboxServer {
     const engine: StartEngine = (events) => ({ ...start(events), isJob: true });
     return engine;
   }
-}
-
-function joinStamps([first, second]: readonly (FileStamp | undefined)[]): FileStamp | undefined {
-  return first && second && { storage: first.storage, source: first.source + second.source, mounted: first.mounted + second.mounted };
 }
 
 /** @throws Error if the server lacks the chosen model, or lists several and none is chosen */

@@ -60,10 +60,9 @@ const UsedTokens = Count.max(0x8000_0000);
 
 const FileStamp = z.strictObject({
   /** Comparable on one machine, also after a restart: a stamp of a model server's files, or else a hash of the weights' path. */
-  source: z.string().max(100),
-  /** Machines with the same `storage` mount the same folders, so they can compare `mounted`, the stamp of those. */
-  storage: z.string().max(100).optional(),
-  mounted: z.string().max(100),
+  source: z.string().max(100).optional(),
+  /** Comparable between machines: a hash of the contents of a model server's weights. */
+  contents: z.string().max(100).optional(),
 });
 export type FileStamp = z.infer<typeof FileStamp>;
 
@@ -76,7 +75,12 @@ export const ServerSigns = z.strictObject({
     .strictObject({
       /** Comparable on one machine: the `system_fingerprint` and the `model` of its answer, and whether its files have a stamp. */
       local: z.string().max(300),
-      ...FileStamp.partial().shape,
+      ...FileStamp.shape,
+      /** Comparable between machines: the server's program, the hashes of its chat template and of a prompt, and its own sampling. */
+      kind: z.string().max(100).optional(),
+      template: z.string().max(100).optional(),
+      prompt: z.string().max(100).optional(),
+      sampling: z.string().max(500).optional(),
       /** Comparable between machines: the base names of the weights and their adapters. */
       file: z.string().max(1000).optional(),
       /** Comparable between machines: the `model` without its folder, and the `system_fingerprint` unless it names a build. */

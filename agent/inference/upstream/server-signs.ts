@@ -20,15 +20,18 @@ export interface ObservedServer extends Pick<PingedServer, 'host'> {
   readonly url?: string;
   /** When the agent last saw that the server had stopped, by the wall clock. It outlives the offers of the server's models. */
   readonly outages?: { lastAt: number } | undefined;
-  /** For a server that the agent has started: identifies the files that it may have loaded, unless they are unknown. */
-  readonly files?: () => Promise<FileStamp | undefined>;
+  /** For a server that the agent has started: identifies its files. It gets the paths that the server shows. */
+  readonly files?: ((shown: readonly string[]) => Promise<FileStamp>) | undefined;
 }
 
 /** A batch's next request starts within this time, and takes the list that the previous one has read at its end. */
 const FRESH_MS = 250;
-const PROBES = new WeakMap<ObservedServer, Probes>();
+/** A third of the time after which the agent's watchdog gives up on a silent engine. */
+const ALIVE_MS = 20_000;
+const PROBES = new WeakMap<ObservedServer, { readonly text: Probes; readonly numbers: Probes }>();
 
 interface Probes {
+  readonly writesText: boolean;
   started?: Promise<ShownWeights> | undefined;
   /** Starts when `started` has ended. */
   waiting?: Promise<ShownWeights> | undefined;
@@ -75,16 +78,33 @@ function nextProbe(server: ObservedServer, traits: UpstreamTraits, probes: Probe
   probes.waiting ??= Promise.resolve(probes.started).then(async () => {
     probes.started = probes.waiting;
     probes.waiting = undefined;
-    const [{ weights, paths }, adapters] = await Promise.all([shownWeights(server, traits), adaptersOf(server, traits, probes)]);
-    const shown = { weights, paths: paths && [...paths, ...adapters] };
+    const [{ paths, ...rest }, adapters] = await Promise.all([
+      shownWeights(server, traits, probes.writesText),
+      adaptersOf(server, traits, probes),
+    ]);
+    const shown = { ...rest, paths: paths && [...paths, ...adapters] };
     probes.last = { ...shown, at: server.host.clock.now() };
     return shown;
   });
   return probes.waiting;
 }
 
+/** The first hash of large files takes minutes. */
+async function filesOf({ files, host }: ObservedServer, paths: readonly string[], onProgress: () => void): Promise<FileStamp | undefined> {
+  let timer = host.scheduler.after(ALIVE_MS, function again() {
+    onProgress();
+    timer = host.scheduler.after(ALIVE_MS, again);
+  });
+  try {
+    // An adapter's path ends with its scale.
+    return await files?.(paths.map((path) => path.replace(/:[-\d.e]+$/, '')));
+  } finally {
+    timer.cancel();
+  }
+}
+
 /** Runs a request, and reports its `ServerSigns` to `work`. @throws ServedError also if the weights were replaced meanwhile */
-export async function withSigns<Work extends WatchedWork, T>(
+export async function withSigns<Work extends WatchedWork & { readonly onProgress: () => void }, T>(
   server: ObservedServer,
   traits: UpstreamTraits,
   work: Work,
@@ -92,8 +112,9 @@ export async function withSigns<Work extends WatchedWork, T>(
 ): Promise<T> {
   const { outages = { lastAt: 0 } } = server;
   const { kind } = traits;
-  const probes = PROBES.get(server) ?? {};
-  PROBES.set(server, probes);
+  const both = PROBES.get(server) ?? { text: { writesText: true }, numbers: { writesText: false } };
+  PROBES.set(server, both);
+  const probes = 'task' in work ? both.numbers : both.text;
   const cancelled = aborted(work.signal, work).then(() => ({}));
   // The agent's list is some seconds old.
   const shownNow = (): Promise<ShownWeights> => Promise.race([nextProbe(server, traits, probes), cancelled]);
@@ -113,28 +134,38 @@ export async function withSigns<Work extends WatchedWork, T>(
     if (isRefused(error) || (isBroken && kind !== 'other')) outages.lastAt = server.host.clock.wall();
     throw error;
   });
-  const { weights = before.weights, paths = before.paths } = await shownNow();
+  const after = await shownNow();
+  const { weights = before.weights, paths = before.paths } = after;
+  const { template = before.template, prompt = before.prompt, sampling = before.sampling } = after;
   const file = fileOf({ paths });
-  if (weights !== (before.weights ?? weights) || file !== (fileOf(before) ?? file))
+  const earlier = [before.weights, fileOf(before), before.template, before.prompt, before.sampling];
+  if ([weights, file, template, prompt, sampling].some((now, at) => now !== (earlier[at] ?? now)))
     throw new ServedError('UPSTREAM', 'the model was replaced during the request');
   // Ollama's digest is a hash of the weights, so its restart casts no doubt on them.
   const isHashed = kind === 'ollama' && traits.weights !== undefined;
   const { model = '', fingerprint = '' } = seen;
-  const stamp = await server.files?.();
+  const stamp = await Promise.race([filesOf(server, paths ?? [], work.onProgress), cancelled.then(() => undefined)]);
+  // An answer without its signs would agree with any other.
+  work.signal.throwIfAborted();
   // The answer may come from either folder.
   const loaded = paths && [...new Set([...(before.paths ?? []), ...paths])].join();
   const path = kind === 'other' && PATH.test(model) ? model : loaded;
   const address = server.url === undefined ? '' : ` ${sha256Hex(Buffer.from(server.url)).slice(0, 8)}`;
   const instance = {
-    local: `${fingerprint.slice(0, 80)} ${model.slice(-100)}${stamp ? ' stamped' : ''}${address}`,
-    ...(stamp ?? { source: path && sha256Hex(Buffer.from(path)).slice(0, 32) }),
+    local: `${fingerprint.slice(0, 80)} ${model.slice(-100)}${stamp?.source ? ' stamped' : ''}${address}`,
+    source: stamp?.source ?? (path && sha256Hex(Buffer.from(path)).slice(0, 32)),
+    contents: stamp?.contents,
+    kind,
+    template,
+    prompt,
+    sampling,
     file: file?.slice(-1000),
     model: (PATH.test(model) ? baseName(model) : model)?.slice(-100) || undefined,
     // Machines with equal weights may run other builds of a server.
     fingerprint: (kind === 'other' && !BUILD.test(fingerprint) && fingerprint.slice(0, 80)) || undefined,
     seenAt,
-    stoppedAt: stamp === undefined ? stoppedAt : 0,
+    stoppedAt: stamp?.source === undefined ? stoppedAt : 0,
   };
-  work.onSigns?.({ weights, instance: isHashed ? undefined : instance });
+  work.onSigns?.({ weights, instance: isHashed ? { local: '', kind, seenAt, stoppedAt: 0 } : instance });
   return result;
 }

@@ -5,6 +5,7 @@ import { SERVER_KINDS } from '#contract/inference/model-kind.ts';
 import { ModelChat } from '../chat/model-chat.ts';
 import type { HttpClient } from '../http-engine/http-client.ts';
 import { ollamaDigest, ollamaModels } from './ollama-models.ts';
+import { activeSamplers, renderedChat, shortHash } from './server-settings.ts';
 import { continuesMessages, observedImages } from './upstream-abilities.ts';
 import { llamaServerKind, vllmKind, withinBatch } from './upstream-kind.ts';
 import { UNKNOWN_TRAITS, type UpstreamTraits } from './upstream-traits.ts';
@@ -57,7 +58,17 @@ const Props = z.object({
   modalities: z.object({ vision: z.boolean() }).optional(),
 });
 
-const Loaded = z.object({ model_path: z.string(), weight_version: z.string().optional().catch(undefined) });
+/** llama-server's `/props`, or SGLang's `/model_info`. */
+const Loaded = z.object({
+  model_path: z.string().optional().catch(undefined),
+  weight_version: z.string().optional().catch(undefined),
+  chat_template: z.string().optional().catch(undefined),
+  default_generation_settings: z
+    .object({ params: z.record(z.string(), z.unknown()) })
+    .optional()
+    .catch(undefined),
+  preferred_sampling_params: z.unknown().optional(),
+});
 
 const Adapters = z.array(z.object({ path: z.string(), scale: z.number() }));
 
@@ -122,27 +133,40 @@ export interface ShownWeights {
   readonly weights?: string | undefined;
   /** From where the server has loaded them: the model, then its version or adapters. */
   readonly paths?: readonly string[] | undefined;
+  /** Only for a model that writes text: the hashes of its chat template and of a prompt, and the server's own sampling. */
+  readonly template?: string | undefined;
+  readonly prompt?: string | undefined;
+  readonly sampling?: string | undefined;
 }
 
-/** What the server shows now of a model's weights. A field is undefined if it does not answer. */
+/** What the server shows now of a model's weights and settings. A field is undefined if it does not answer. */
 export async function shownWeights(
   { http, root, model = '' }: { readonly http: HttpClient; readonly root: HttpClient; readonly model: string | undefined },
   { kind, isRouted, weights }: UpstreamTraits,
+  writesText: boolean,
 ): Promise<ShownWeights> {
   if (weights === undefined && (kind === 'ollama' || kind === 'other')) return {};
   const signal = AbortSignal.timeout(QUERY_TIMEOUT_MS);
+  // Ollama's digest is that of a manifest, which also has the template and the parameters.
   if (kind === 'ollama') return { weights: await ollamaDigest(root, model, signal).catch(() => undefined) };
   const loadedAt = (route: string) => root.get(route, Loaded, signal).catch(() => undefined);
   async function loaded(): Promise<z.infer<typeof Loaded> | undefined> {
     if (kind === 'sglang') return (await loadedAt('/model_info')) ?? loadedAt('/get_model_info');
     return kind === 'llama-server' ? loadedAt(`/props${routeQuery(model, isRouted)}`) : undefined;
   }
-  const [list, info] = await Promise.all([http.get('/models', ModelList, signal).catch(() => undefined), loaded()]);
+  const [list, info, prompt] = await Promise.all([
+    http.get('/models', ModelList, signal).catch(() => undefined),
+    loaded(),
+    writesText && kind !== 'other' ? renderedChat({ root, model, query: routeQuery(model, isRouted) }, kind, signal) : undefined,
+  ]);
+  const { chat_template: template, default_generation_settings: defaults, preferred_sampling_params: preferred } = info ?? {};
+  const sampling = defaults ? activeSamplers(defaults.params) : JSON.stringify(preferred);
+  const settings = writesText ? { template: shortHash(template), prompt: shortHash(prompt), sampling: sampling?.slice(0, 500) } : {};
   const card = list?.data.find(({ id }) => id === model);
-  if (card === undefined) return {};
+  if (card === undefined) return settings;
   const base = kind === 'vllm' ? list?.data.find(({ id }) => id === (card.parent ?? model))?.root : info?.model_path;
   const additions = [info?.weight_version, card.parent && card.root].flatMap((part) => (part && part !== 'default' ? part : []));
-  return { weights: weightsOf(card.meta), paths: base ? [base, ...additions] : undefined };
+  return { ...settings, weights: weightsOf(card.meta), paths: base ? [base, ...additions] : undefined };
 }
 
 /** The adapters that llama-server applies. Undefined if it does not say. The request waits for the server's current decoding step. */

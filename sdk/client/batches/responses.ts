@@ -21,18 +21,14 @@ export interface ResponseBody {
   readonly converted_logits?: true;
 }
 
-/** What may show that an answer has other weights than another, also of another run. */
-export interface WeightSigns {
+/** What may show that an answer has other weights or settings than another, also of another run. */
+export interface WeightSigns extends Partial<Readonly<Record<SharedSign, string | undefined>>> {
   readonly device: string;
   /** Comparable only on one device. */
   readonly source?: string | undefined;
-  readonly storage?: string | undefined;
-  /** Comparable only on one `storage`. */
-  readonly mounted?: string | undefined;
-  readonly file?: string | undefined;
-  readonly model?: string | undefined;
-  readonly fingerprint?: string | undefined;
 }
+
+export type SharedSign = 'kind' | 'file' | 'model' | 'fingerprint' | 'contents' | 'template' | 'prompt' | 'sampling';
 
 /** Also shows a restart on one device. */
 export interface ServerSigns extends WeightSigns {

@@ -1,14 +1,25 @@
-import type { ServerSigns, WeightSigns } from './responses.ts';
+import type { ServerSigns, SharedSign, WeightSigns } from './responses.ts';
 import type { KeepChoice, TableHost } from './table-plan.ts';
 
 /** Compares what the servers have shown with a table's answers. */
 
-type Field = Exclude<keyof WeightSigns, 'device'>;
+/** The name of each sign in a message, and whether its value is a hash. */
+const SIGNS: Readonly<Record<SharedSign, readonly [label: string, isHash?: true]>> = {
+  kind: ['kind of server'],
+  file: ['file'],
+  model: ['model'],
+  fingerprint: ['system_fingerprint'],
+  contents: ['contents of the model’s files', true],
+  template: ['chat template', true],
+  prompt: ['chat template or its variables', true],
+  sampling: ['default sampling'],
+};
 
 /** Why the weights of two answers may differ. */
-export type Doubt =
-  | { readonly code: 'restart'; readonly sides: readonly WeightSigns[] }
-  | { readonly code: 'server' | 'folder' | 'machines'; readonly sides: readonly WeightSigns[]; readonly field: Field };
+export interface Doubt {
+  readonly code: 'restart' | 'source' | SharedSign;
+  readonly sides: readonly WeightSigns[];
+}
 
 /** Without what a restart changes. */
 export const lastingSigns = ({ local: _local, seen_at: _seenAt, stopped_at: _stoppedAt, ...rest }: ServerSigns): WeightSigns => rest;
@@ -16,18 +27,13 @@ export const lastingSigns = ({ local: _local, seen_at: _seenAt, stopped_at: _sto
 /** For the answers of any runs. */
 export function differenceIn(signs: readonly WeightSigns[]): Doubt | undefined {
   const comparisons = [
-    ['server', ['source', 'model', 'fingerprint'], Map.groupBy(signs, ({ device }) => device).values()],
-    ['folder', ['mounted'], Map.groupBy(signs, ({ storage, device }) => storage ?? device).values()],
-    ['machines', ['file', 'model', 'fingerprint'], [signs]],
-  ] as const;
-  for (const [code, fields, groups] of comparisons) {
-    for (const group of groups) {
-      for (const field of fields) {
-        const one = group.find((each) => each[field] !== undefined);
-        const other = group.find((each) => each[field] !== undefined && each[field] !== one?.[field]);
-        if (one && other) return { code, field, sides: [one, other] };
-      }
-    }
+    ...Array.from(Map.groupBy(signs, ({ device }) => device).values(), (own) => ['source', own] as const),
+    ...(Object.keys(SIGNS) as SharedSign[]).map((code) => [code, signs] as const),
+  ];
+  for (const [code, group] of comparisons) {
+    const one = group.find((each) => each[code] !== undefined);
+    const other = group.find((each) => each[code] !== undefined && each[code] !== one?.[code]);
+    if (one && other) return { code, sides: [one, other] };
   }
   return undefined;
 }
@@ -42,23 +48,22 @@ export function restartIn(signs: readonly ServerSigns[]): Doubt | undefined {
   return undefined;
 }
 
-export async function explain({ api }: TableHost, doubt: Doubt): Promise<Pick<KeepChoice, 'cause' | 'condition'>> {
-  const names = await Promise.all(doubt.sides.map(async ({ device }) => (await api.device(device).catch(() => null))?.name ?? device));
-  if (doubt.code === 'restart') return { cause: `the server on ${names[0]} restarted during the run` };
-  const { code, field, sides } = doubt;
-  if (code === 'folder')
+export async function explain({ api }: TableHost, { code, sides }: Doubt): Promise<Pick<KeepChoice, 'cause' | 'condition'>> {
+  const names = await Promise.all(sides.map(async ({ device }) => (await api.device(device).catch(() => null))?.name ?? device));
+  if (code === 'restart') return { cause: `the server on ${names[0]} restarted during the run` };
+  if (code === 'source' || sides[0]?.device === sides[1]?.device)
     return {
-      cause: `a shared folder changed between the starts of the servers on ${names.join(' and ')}`,
-      condition: 'you unload the model first',
-    };
-  const label = field === 'fingerprint' ? 'system_fingerprint' : field;
-  if (code === 'server')
-    return {
-      cause: `the server on ${names[0]} has ${field === 'source' ? 'loaded other files' : `changed its ${label}`}`,
+      cause: `the server on ${names[0]} has ${code === 'source' ? 'loaded other files' : `changed its ${SIGNS[code][0]}`}`,
       condition: 'this does not happen within each run, as it may with a hosted API or a load balancer',
     };
+  const [label, isHash] = SIGNS[code];
   return {
-    cause: sides.map((side, at) => `${names[at]} has the ${label} "${side[field]}"`).join(', and '),
-    condition: 'you first give both servers the same model under the same names, or stop one',
+    cause: isHash
+      ? `the servers on ${names.join(' and ')} differ in the ${label}`
+      : sides.map((side, at) => `${names[at]} has the ${label} "${side[code]}"`).join(', and '),
+    condition:
+      code === 'contents'
+        ? 'you first give both machines the same files and unload the model, or stop one'
+        : 'you first give both servers the same model with the same names and options, or stop one',
   };
 }

@@ -76,3 +76,26 @@ it.each([false, true])('a server that moves to another machine with the same fol
   const refusal = { code: 1, stderr: expect.stringContaining('servers on first and second') };
   expect(await corpgrid(...COMMAND, '--same-weights')).toMatchObject(isReplaced ? refusal : { code: 0 });
 });
+
+it.each([
+  ['one', 0],
+  ['two', 1],
+])('a table of two machines whose own files contain "one" and "%s" exits with %d', async (other, code) => {
+  const grid = await startGrid();
+  onTestFinished(() => grid.end());
+  async function startWith(name: string, weights: string) {
+    const own = await temporaryFolder('weights');
+    await chmod(own, 0o755);
+    await writeFile(path.join(own, 'weights'), weights);
+    return grid.startAgent(name, { slots: 2, more: ['--share', `models=${own}`] });
+  }
+  const first = await startWith('first', 'one');
+  const command = ['sh', '-c', 'exec python3 echo-server.py "$(cat /data/models/weights)"'];
+  await servedModel(grid, 'echo').serve(import.meta.dirname, '--mount', 'models', '--input', 'echo-server.py', '--', ...command);
+  const { corpgrid } = await userFolder(grid, { 'in.csv': 'id,Text\n1,a\n2,b\n' });
+  expect(await corpgrid(...COMMAND, '--limit', '1')).toMatchObject({ code: 0 });
+  await first.stop();
+  await startWith('second', other);
+  const stderr = expect.stringContaining(code === 0 ? '2 of 2 rows' : 'differ in the contents');
+  expect(await corpgrid(...COMMAND, '--same-weights')).toMatchObject({ code, stderr });
+});

@@ -1,9 +1,9 @@
-import { rename, rm, stat, symlink, utimes, writeFile } from 'node:fs/promises';
+import { copyFile, readdir, rename, rm, stat, symlink, utimes, writeFile } from 'node:fs/promises';
 import path from 'node:path';
 
 import { describe, expect, it } from 'vitest';
 
-import { stampFiles } from '#agent/access/file-stamp.ts';
+import { watchFiles } from '#agent/access/file-stamp.ts';
 import type { AttemptSpec } from '#contract/agent/agent-link.ts';
 import { writeFiles } from '#tests/support/file-sets.ts';
 import { temporaryFolder } from '#tests/support/temporary-folder.ts';
@@ -14,13 +14,15 @@ async function machine() {
   const at = (name: string): string => path.join(top, name);
   await symlink(at('v1'), at('models'));
   const folders = ['models', 'other'].map((name) => ({ name, path: at(name), tenants: ['default'] }));
-  function stamp(process = {}, hosts: string[] = []) {
+  function start(process = {}, hosts: string[] = [], startedAt = Date.now()) {
     const access = { hosts, mounts: ['models'] };
     const command = { process: { argv: ['/usr/bin/env', '/usr/absent'], access, ...process } };
-    const owner = { access: { hosts, folders }, software: [at('software')] };
-    return stampFiles(owner, command as AttemptSpec);
+    const owner = { access: { hosts, folders }, software: [at('software')], stateFolder: at('state') };
+    return watchFiles(owner, command as AttemptSpec, startedAt);
   }
-  return { at, stamp };
+  const stamp = async (process = {}, hosts: string[] = []) => (await start(process, hosts)([])).source;
+  const contents = async (argv: string[], shown: string[] = []) => (await start({ argv })(shown)).contents;
+  return { at, start, stamp, contents, write: (files: Record<string, string>) => writeFiles(top, files) };
 }
 
 describe.runIf(process.platform === 'linux')('the stamp of a server’s files', () => {
@@ -51,25 +53,7 @@ describe.runIf(process.platform === 'linux')('the stamp of a server’s files', 
   it('changes with the image, the inputs and the named files of the system', async () => {
     const { stamp } = await machine();
     const others = [{ environment: { archive: { sha256: 'a' } } }, { bundles: [{ body: { sha256: 'a' } }] }, { env: { M: '/usr/bin/id' } }];
-    expect(new Set(await Promise.all([{}, ...others].map(async (process) => (await stamp(process))?.source))).size).toBe(4);
-  });
-
-  it('lets two machines compare only a folder that they share', async () => {
-    const [one, other] = [await machine(), await machine()];
-    const { storage, mounted } = (await one.stamp()) ?? {};
-    expect((await other.stamp())?.storage).not.toBe(storage);
-    await writeFile(one.at('software/weights'), 'two');
-    expect(await one.stamp()).toMatchObject({ storage, mounted });
-    await writeFile(one.at('models/m/weights'), 'three');
-    expect(await one.stamp()).toMatchObject({ storage, mounted: expect.not.stringMatching(mounted ?? '') });
-  });
-
-  it('does not take another folder at the same path, as in a second container, for a shared one', async () => {
-    const { at, stamp } = await machine();
-    const before = await stamp();
-    await rm(at('models'));
-    await symlink(at('v2'), at('models'));
-    expect((await stamp())?.storage).not.toBe(before?.storage);
+    expect(new Set(await Promise.all([{}, ...others].map(async (process) => stamp(process)))).size).toBe(4);
   });
 
   it('says nothing about a path outside /usr', async () => {
@@ -89,5 +73,81 @@ describe.runIf(process.platform === 'linux')('the stamp of a server’s files', 
   it('is unknown for a server that may download', async () => {
     const { stamp } = await machine();
     expect(await stamp({}, ['example.org'])).toBeUndefined();
+  });
+});
+
+describe.runIf(process.platform === 'linux')('the hash of a server’s weights', () => {
+  const CACHED = 'models--org--m/snapshots/1/weights';
+
+  it.each([
+    ['a.gguf', ['server', '-m', '/data/models/a.gguf'], []],
+    ['my a.gguf', ['server', '--model=/data/models/my a.gguf'], []],
+    ['a.gguf', ['sh', '-c', 'cd /data/models && ./start'], ['a.gguf']],
+    ['a/weights', ['start.sh'], ['/data/models/a']],
+    ['a-00002-of-00002.gguf', ['start.sh'], ['/data/models/a-00001-of-00002.gguf']],
+    [`hub/${CACHED}`, ['vllm', 'serve', 'org/m'], ['org/m']],
+  ])('follows the contents of %s for %j and %j, and not those of another model', async (file, argv, shown) => {
+    async function hashOf(own: string, other: string) {
+      const { write, contents } = await machine();
+      await write({ [`v1/${file}`]: `\0${own}`, 'v1/other.gguf': `\0${other}` });
+      return contents(argv, shown);
+    }
+    const first = await hashOf('one', 'one');
+    expect(await hashOf('one', 'two')).toBe(first);
+    expect(await hashOf('two', 'one')).not.toBe(first);
+  });
+
+  it('covers the whole folder of a script, without programs and hidden files', async () => {
+    const [one, other] = [await machine(), await machine()];
+    const argv = ['python3', '/data/models/serve.py'];
+    await one.write({ 'v1/serve.py': 'load()', 'v1/.cache/downloaded': 'today' });
+    await other.write({ 'v1/serve.py': 'load()' });
+    await copyFile('/usr/bin/env', other.at('v1/program'));
+    expect(await one.contents(argv)).toBe(await other.contents(argv));
+    await other.write({ 'v1/m/weights': 'two' });
+    expect(await one.contents(argv)).not.toBe(await other.contents(argv));
+  });
+
+  it('covers a named file of --software', async () => {
+    const { at, write, contents } = await machine();
+    const before = await contents([at('software/weights')]);
+    await write({ 'software/weights': 'two' });
+    expect(await contents([at('software/weights')])).not.toBe(before);
+  });
+
+  it('says nothing about a file that the server cannot see', async () => {
+    const { at, write, contents } = await machine();
+    await symlink(at('other'), at('v1/link'));
+    const paths = [at('other/weights'), '/data/models/../other/weights', '/data/other/weights', '/data/models/link/weights'];
+    const before = await contents(paths, paths);
+    await write({ 'other/weights': 'two' });
+    expect(await contents(paths, paths)).toBe(before);
+  });
+
+  it('reads a large file once, and again after a change', async () => {
+    const { at, write, contents } = await machine();
+    await write({ 'v1/large': 'a'.repeat(2 ** 20) });
+    const first = await contents([]);
+    const [entry] = await readdir(at('state/file-hashes'));
+    await writeFile(at(`state/file-hashes/${entry}`), '0'.repeat(64));
+    expect(await contents([])).not.toBe(first);
+    await write({ 'v1/large': 'a'.repeat(2 ** 20) });
+    expect(await contents([])).toBe(first);
+  });
+
+  it('is not that of a file which has replaced the loaded one', async () => {
+    const { write, start, contents } = await machine();
+    const running = start();
+    await running(['/absent']);
+    await write({ 'v1/m/weights': 'two' });
+    expect((await running([])).contents).not.toBe(await contents([]));
+  });
+
+  it('ignores another model that was added since the start', async () => {
+    const { write, start, contents } = await machine();
+    const running = start({}, [], Date.now() + 60_000);
+    await running([]);
+    await write({ 'v1/new.gguf': 'two' });
+    expect((await running(['/data/models/m'])).contents).toBe(await contents([], ['/data/models/m']));
   });
 });

@@ -13,7 +13,7 @@ const OLLAMA = { kind: 'ollama', weights: 'at the last poll' } as const;
 const tags = (digest: string): Reply => json({ models: [{ name: 'm', size: 1, digest }] });
 
 /** Returns a function that embeds a text, and resolves with the signs. */
-function embedder(url: string, traits: Partial<UpstreamTraits>, outages = { lastAt: 0 }, files?: () => Promise<FileStamp | undefined>) {
+function embedder(url: string, traits: Partial<UpstreamTraits>, outages = { lastAt: 0 }, files?: () => Promise<FileStamp>) {
   const clients = { root: createHttpClient(url, undefined), http: createHttpClient(`${url}/v1`, undefined) };
   const server = { ...clients, host: realHost(), ping: async () => {}, onStall() {}, model: 'm', outages, ...(files && { files }) };
   const { compute } = upstreamRequests(server, { ...UNKNOWN_TRAITS, ...traits });
@@ -29,7 +29,7 @@ it('reports the digest that Ollama lists now, and asks for it only in a batch', 
   const { url, calls } = await scriptedHttp({ '/api/tags': tags('new'), '/v1/embeddings': json(VECTOR) });
   const embed = embedder(url, OLLAMA);
   expect([await embed({}), calls.length]).toEqual([undefined, 1]);
-  expect(await embed()).toEqual({ weights: 'new' });
+  expect(await embed()).toEqual({ weights: 'new', instance: { local: '', kind: 'ollama', seenAt: expect.any(Number), stoppedAt: 0 } });
 });
 
 it('fails a request during which the model is replaced', async () => {
@@ -53,6 +53,7 @@ it.each([
   const { instance } = (await embedder(url, { kind })()) ?? {};
   expect({ ...instance, source: undefined }).toEqual({
     ...compared,
+    kind,
     local: `${fingerprint} ${model}`,
     seenAt: expect.any(Number),
     stoppedAt: 0,
@@ -175,8 +176,8 @@ it('does not let a cancelled request wait for a probe', async () => {
 });
 
 it.each([
-  [{ source: 'all', storage: 'here', mounted: 'shared' }, 0],
-  [undefined, 5],
+  [{ source: 'all', contents: 'hash' }, 0],
+  [{ contents: 'hash' }, 5],
 ])('a model server with the files %j reports its start as %d', async (stamp, stoppedAt) => {
   const { url } = await scriptedHttp({ '/v1/embeddings': json(VECTOR) });
   expect((await embedder(url, {}, { lastAt: 5 }, async () => stamp)())?.instance).toMatchObject({ ...stamp, stoppedAt });

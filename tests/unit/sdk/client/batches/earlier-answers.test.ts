@@ -391,7 +391,11 @@ describe.each(['stored answers', 'the grid’s batches'])('a server that changes
 
   it.each([
     [{ source: '1' }, { source: '2' }, 'gpu-a has loaded other files'],
-    [{ storage: 's', mounted: '1' }, { storage: 's', mounted: '2', device: 'b' }, 'servers on gpu-a and gpu-b'],
+    [{ contents: '1' }, { contents: '2', device: 'b' }, 'servers on gpu-a and gpu-b differ in the contents'],
+    [{ template: '1' }, { template: '2' }, 'gpu-a has changed its chat template'],
+    [{ prompt: '1' }, { prompt: '2', device: 'b' }, 'differ in the chat template or its variables'],
+    [{ sampling: '' }, { sampling: 'typical_p=0.5', device: 'b' }, 'gpu-b has the default sampling "typical_p=0.5"'],
+    [{ kind: 'ollama' }, { kind: 'other', device: 'b' }, 'gpu-a has the kind of server "ollama"'],
     [{ model: '1' }, { model: '2' }, 'gpu-a has changed its model'],
     [{ fingerprint: '1' }, { fingerprint: '2' }, 'its system_fingerprint; this does not happen within each run'],
     [{ file: '1' }, { file: '2', device: 'b' }, 'gpu-a has the file "1", and gpu-b has the file "2"'],
@@ -406,14 +410,13 @@ describe.each(['stored answers', 'the grid’s batches'])('a server that changes
     expect((await grid.run(FILES, SAME, 'csv', again.stored)).text).toBe(tableOf('new'));
   });
 
-  it.each([
-    { local: 'another build', seen_at: 3, stopped_at: 2 },
-    { source: undefined },
-    { device: 'b', source: '2', storage: 'its own', mounted: '2' },
-  ])('only by %j keeps its answers', async (change) => {
-    const { grid, stored } = await afterFirstRow({ source: '1', storage: 's', mounted: '1' }, { source: '1', ...change });
-    expect((await grid.run(FILES, SAME, 'csv', stored)).text).toBe(tableOf('old', 'new'));
-  });
+  it.each([{ local: 'another build', seen_at: 3, stopped_at: 2 }, { source: undefined }, { device: 'b', source: '2', contents: '1' }])(
+    'only by %j keeps its answers',
+    async (change) => {
+      const { grid, stored } = await afterFirstRow({ source: '1', contents: '1' }, { source: '1', ...change });
+      expect((await grid.run(FILES, SAME, 'csv', stored)).text).toBe(tableOf('old', 'new'));
+    },
+  );
 
   it('casts no doubt once the rows of its earlier files have left the table', async () => {
     const { grid, stored: first } = await afterFirstRow({ source: '1' }, { source: '2' });
