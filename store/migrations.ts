@@ -58,6 +58,7 @@ import { PoolSettings } from './migrations/2026-12-31-pool-settings.ts';
 import { WatchRecords } from './migrations/2026-12-31-watch-records.ts';
 import { EntityLifetimes } from './migrations/2026-12-31-entity-lifetimes.ts';
 import { RepeatedRequests } from './migrations/2027-01-08-repeated-requests.ts';
+import { RequestRevisions } from './migrations/2027-01-09-request-revisions.ts';
 import { UpdatedFiles } from './migrations/2027-01-08-updated-files.ts';
 import { TurnRecords } from './migrations/2027-01-08-turn-records.ts';
 import { PoolLimits } from './migrations/2026-12-28-pool-limits.ts';
@@ -209,4 +210,5 @@ export const migrations = [
   { name: '2027-01-08-turn-records', class: TurnRecords },
   { name: '2027-01-08-updated-files', class: UpdatedFiles },
   { name: '2027-01-08-repeated-requests', class: RepeatedRequests },
+  { name: '2027-01-09-request-revisions', class: RequestRevisions },
 ];

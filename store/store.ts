@@ -281,6 +281,10 @@ export interface Store
    * Requests the cancellation of an open batch. Its holder learns of it from the next `holdBatches`. The time of the first request is kept.
    */
   cancelBatch(id: string, at: number): Promise<void>;
+  /** Replaces the revision of each request. */
+  reviseRequests(tenant: string, requests: readonly string[], revision: string): Promise<void>;
+  /** By request, for those that have one. */
+  requestRevisions(tenant: string, requests: readonly string[]): Promise<Record<string, string>>;
   /** The first result of a line is kept. */
   recordBatchResults(batch: string, results: readonly BatchResultRow[]): Promise<void>;
   /** The lines that have a result, in order. */

@@ -1,5 +1,6 @@
 import { z } from 'zod';
 
+import { MAX_REVISED_REQUESTS } from '#contract/inference/batch-limits.ts';
 import { ById } from '#contract/routes/parameters.ts';
 import { BINARY, JSON_TYPE, MODEL_USERS, MODEL_VIEWERS, NO_KEY, type Routes } from '#contract/routes/route.ts';
 import { POSITION } from '#gateway/inference/kept-streams.ts';
@@ -31,6 +32,7 @@ export const BatchBody = z.strictObject({
   completion_window: z.literal('24h'),
   metadata: optional(z.record(textWithin(0, 64), textWithin(0, 512))),
 });
+const RequestDigests = z.strictObject({ requests: z.array(z.string().regex(/^[0-9a-f]{32}$/)).max(MAX_REVISED_REQUESTS) });
 const ByBatch = z.object({ id: z.string().regex(/^batch_[\w-]{1,100}$/) });
 const BatchQuery = z.object({ limit: z.coerce.number().int().min(1).max(100).default(20), after: z.string().max(200).optional() });
 const StreamQuery = z.strictObject({
@@ -221,6 +223,20 @@ export const DIALECT_ROUTES = {
       roles: MODEL_USERS,
       params: ByBatch,
       audit: ['models', 'cancel/cancelled the batch {target}'],
+    },
+    'POST /v1/batches/revisions': {
+      id: 'getRequestRevisions',
+      summary: 'Get the revisions of a table’s requests',
+      roles: MODEL_USERS,
+      body: RequestDigests,
+      audit: false,
+    },
+    'POST /v1/batches/discard': {
+      id: 'discardAnswers',
+      summary: 'Discard the answers to a table’s requests',
+      roles: MODEL_USERS,
+      body: RequestDigests,
+      audit: ['models', 'delete/discarded the answers of a table'],
     },
     'OPTIONS /v1/*': {
       id: 'preflight',

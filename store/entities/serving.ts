@@ -191,3 +191,10 @@ export const BatchResult = defineEntity({
   tableName: 'batch_results',
   properties: { batch: p.text().primary(), line: p.integer().primary(), failed: p.boolean(), body: p.text(), object: p.text().nullable() },
 });
+
+/** A request of a table whose answers were discarded. It is never deleted, because those answers would count again. */
+export const RequestRevision = defineEntity({
+  name: 'RequestRevision',
+  tableName: 'request_revisions',
+  properties: { tenant: p.text().primary(), request: p.text().primary(), revision: p.text() },
+});

@@ -22,6 +22,8 @@ type Serving = Pick<
   | 'listBatches'
   | 'holdBatches'
   | 'cancelBatch'
+  | 'reviseRequests'
+  | 'requestRevisions'
   | 'recordBatchResults'
   | 'answeredLines'
   | 'batchResults'
@@ -91,6 +93,20 @@ export function servingMethods(orm: MikroORM): Serving {
     },
     async cancelBatch(id, at) {
       await orm.em.fork().nativeUpdate(Batch, { id, open: true, cancelAt: null }, { cancelAt: at });
+    },
+    async reviseRequests(tenant, requests, revision) {
+      // The order keeps two calls from a deadlock.
+      await sql`
+        insert into request_revisions (tenant, request, revision)
+        select distinct ${tenant}::text, request, ${revision}::text from unnest(${requests}::text[]) request order by request
+        on conflict (tenant, request) do update set revision = excluded.revision
+      `.execute(db);
+    },
+    async requestRevisions(tenant, requests) {
+      const { rows } = await sql<{ request: string; revision: string }>`
+        select request, revision from request_revisions where tenant = ${tenant} and request = any(${requests}::text[])
+      `.execute(db);
+      return Object.fromEntries(rows.map(({ request, revision }) => [request, revision]));
     },
     async recordBatchResults(batch, results) {
       if (results.length === 0) return;

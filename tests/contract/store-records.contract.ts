@@ -338,6 +338,14 @@ export function storeRecordsContract(open: OpenStore): void {
       expect(taken.flat()).toHaveLength(1);
     });
 
+    it('keeps the latest revision of each request, for each tenant', async () => {
+      const { store } = await Scene.open(open);
+      await store.reviseRequests('acme', ['a', 'b', 'a'], 'first');
+      await store.reviseRequests('acme', ['b'], 'second');
+      await store.reviseRequests('other', ['a', 'c'], 'third');
+      expect(await store.requestRevisions('acme', ['a', 'b', 'c'])).toEqual({ a: 'first', b: 'second' });
+    });
+
     it('cancels the open batches of a revoked key, including one that is submitted just afterwards', async () => {
       const { store } = await Scene.open(open);
       const key = { id: 'key-1', tenant: 'acme', name: 'Ann', role: 'submitter', createdAt: 1, revokedAt: null } as const;

@@ -163,8 +163,6 @@ it('the user decides about an upstream’s earlier answers, and another agent fa
 
   const { stdout } = await corpgrid(...COMMAND, '--ask-again', '--no-wait');
   expect(stdout).toContain('repeat this command with --same-weights instead of --ask-again');
-  // The grid may delete that batch before the next run.
-  expect(await readFile(path.join(folder, 'out.csv.answers'), 'utf8')).not.toContain('EARLY');
   await waitUntil('the batch has ended', () => hasLostInput(grid));
   expect(await run('--same-weights')).toMatchObject({ reused: 2, sent: 0, failed: 0 });
 
@@ -185,6 +183,21 @@ it('the user decides about an upstream’s earlier answers, and another agent fa
     terminal.stdin.write(`${reply}\n`);
     expect([(await exit)[0], await batches()], printed).toEqual([0, count]);
   }
+});
+
+it('answers that a colleague has discarded for another destination do not come back', async () => {
+  const upstream = await echoUpstream(() => false);
+  const grid = await startTestGrid();
+  await grid.startAgent('a', { more: ['--upstream', upstream.url] });
+  await waitUntil('the model is offered', async () => (await grid.client.models()).length > 0);
+  const { corpgrid } = await userFolder(grid, { 'in.csv': 'id,Text\n1,a\n2,b\n' });
+  const { key } = await grid.client.createKey({ name: 'colleague', role: 'inference' });
+  const run = async (...more: string[]): Promise<unknown> =>
+    JSON.parse((await corpgrid(...COMMAND, '--json', '--key', key, ...more)).stdout);
+  expect(await run()).toMatchObject({ sent: 2 });
+  expect(await corpgrid(...COMMAND.slice(0, -2), '--ask-again', '--limit', '1')).toMatchObject({ code: 0 });
+  expect(await run('--same-weights')).toMatchObject({ reused: 1, sent: 1, failed: 0 });
+  expect(await run('--same-weights')).toMatchObject({ reused: 2, sent: 0, failed: 0 });
 });
 
 it('a model that is changed during a run gives no mixed table', async () => {

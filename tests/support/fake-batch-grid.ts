@@ -26,7 +26,15 @@ export function fakeGrid(reply: (body: Body) => object = (body) => said(promptOf
   const user = { keeps: undefined as boolean | undefined, questions: [] as string[] };
   const store = (lines: object[]): string | null =>
     lines.length === 0 ? null : String(files.push(lines.map((line) => JSON.stringify(line)).join('\n')) - 1);
+  const revisions: Record<string, string> = {};
+  let discards = 0;
   const api: TableHost['api'] = {
+    requestRevisions: async () => ({ revisions }),
+    async discardAnswers(requests) {
+      discards++;
+      for (const request of requests) revisions[request] = String(discards);
+      return { revisions };
+    },
     async callableModel(id) {
       if (server.isOffline) throw new GridError('NOT_FOUND', `The model '${id}' does not exist`);
       return {

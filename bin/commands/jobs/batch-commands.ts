@@ -106,9 +106,9 @@ export function batchCommands(program: Command): void {
     .option('--same-weights', 'keep earlier answers without a question if the grid cannot identify the model’s weights')
     .option(
       '--mixed-weights',
-      'like --same-weights, also if a server restarted during a run, or the answers differ in files, model name or fingerprint',
+      'like --same-weights, also if a server restarted during a run, or the answers differ in files, settings, model name or fingerprint',
     )
-    .option('--ask-again', 'discard the earlier answers of these rows, also for later runs')
+    .option('--ask-again', 'discard the earlier answers of these rows, also for later runs and for colleagues')
     .option('--limit <n>', 'ask only about the first rows')
     .option('--max-tokens <n>', 'longest answer, including its reasoning (default: 1024)')
     .option('--table <file>', 'write the table with the answers to this CSV or JSONL file (default: stdout)')

@@ -136,7 +136,6 @@ export async function runOnTable(options: TableOptions): Promise<void> {
         api,
         follow: (poll, isOver) => follow(poll, isOver, listener, { signal }),
         onProgress: (text) => progress.update(text),
-        onDiscarded: (remaining) => saveAnswers(answersFile, remaining, answerReaders()),
         keepsAnswers(choice) {
           progress.end();
           return keepsAnswers(choice, options);
@@ -176,7 +175,7 @@ export async function runOnTable(options: TableOptions): Promise<void> {
 function repetition({ optionToContinue: needed }: TableRun, { askAgain, sameWeights, mixedWeights }: TableOptions): string {
   const keeping = mixedWeights === true ? '--mixed-weights' : sameWeights === true ? '--same-weights' : undefined;
   const given = askAgain === true ? '--ask-again' : keeping;
-  if (needed === given || (needed !== '--ask-again' && given === '--mixed-weights')) return 'repeat this command';
+  if (needed === given || given === '--mixed-weights') return 'repeat this command';
   if (needed === undefined) return `repeat this command without ${given}`;
   return `repeat this command with ${needed}${given === undefined ? '' : ` instead of ${given}`}`;
 }

@@ -27,6 +27,11 @@ export const BATCH_ENDPOINTS = {
   rerank: '/v1/rerank',
 } as const;
 
+/** By the digest of a table's request. */
+export interface Revisions {
+  readonly revisions: Readonly<Record<string, string>>;
+}
+
 export interface CallableModel {
   readonly id: string;
   readonly kind: ModelKind | null;
@@ -84,6 +89,9 @@ export function modelRoutes({ call }: RouteCalls, { get, post, postSlow, open }:
       post<Batch>('/v1/batches', order),
     batches: (limit: number) => get<{ data: Batch[] }>('/v1/batches', { limit }),
     batch: (id: string) => get<Batch>(batch(id)),
+    requestRevisions: (requests: readonly string[]) => post<Revisions>('/v1/batches/revisions', { requests }),
+    /** Gives each request a new revision, for all keys of the tenant. */
+    discardAnswers: (requests: readonly string[]) => post<Revisions>('/v1/batches/discard', { requests }),
     cancelBatch: (id: string) => post<Batch>(`${batch(id)}/cancel`),
   };
 }

@@ -1,15 +1,16 @@
+import { MAX_REVISED_REQUESTS } from '#contract/inference/batch-limits.ts';
 import { nullIfNotFound } from '#runtime/errors.ts';
 
 import type { Batch } from '../api/models.ts';
 import { hasEnded } from './progress.ts';
 import type { Questions } from './questions.ts';
 import { linesOfFile } from './responses.ts';
-import { asksAgain, listsAllRequests, type Requests, runOf, supersedes, type TableAnswers } from './table-answers.ts';
-import { cardOf, retried, type TableHost, type TablePlan } from './table-plan.ts';
+import type { Requests, TableAnswers } from './table-answers.ts';
+import { retried, type TableHost, type TablePlan } from './table-plan.ts';
 
 /**
- * Chooses among the answers of a table's earlier runs: those that the caller has stored, and those in the grid's batches, which are
- * recognized by a digest in their metadata. They are read newest first.
+ * Finds the answers of a table's earlier runs: those that the caller has stored, and those in the grid's batches, which are recognized by a
+ * digest in their metadata. They are read newest first.
  */
 
 type Source = Batch | 'stored';
@@ -17,7 +18,7 @@ type Source = Batch | 'stored';
 /** A running batch of an earlier run. */
 interface Joinable {
   readonly batch: Batch;
-  /** Its requests that allow enough tokens, and are not superseded. */
+  /** Its requests that allow enough tokens. */
   readonly ids: readonly string[];
   readonly size: number;
 }
@@ -29,6 +30,18 @@ export interface EarlierWork {
   readonly missing: ReadonlySet<string>;
 }
 
+/** The revision of each request whose answers were ever discarded. @param discards gives all of them a new one */
+export async function revisionsOf(host: TableHost, digests: readonly string[], discards: boolean): Promise<Map<string, string>> {
+  const { api } = host;
+  const all = new Map<string, string>();
+  for (let from = 0; from < digests.length; from += MAX_REVISED_REQUESTS) {
+    const part = digests.slice(from, from + MAX_REVISED_REQUESTS);
+    const { revisions } = await retried(host, () => (discards ? api.discardAnswers(part) : api.requestRevisions(part)));
+    for (const [digest, revision] of Object.entries(revisions)) all.set(digest, revision);
+  }
+  return all;
+}
+
 /** Adds the newest answer to each request to `answers`. @param listed the grid's latest batches, newest first */
 export async function readEarlier(
   host: TableHost,
@@ -37,50 +50,35 @@ export async function readEarlier(
 ): Promise<EarlierWork> {
   const { api } = host;
   const { stored, questions } = plan;
-  /** The requests whose older answers do not count. */
-  const superseded = new Set<string>();
-  const isUsable = (id: string): boolean => !superseded.has(id);
   const running: Joinable[] = [];
 
-  function isUsableIn(batch: Batch, id: string): boolean {
-    const { run, at = -1 } = stored.answers.get(id)?.askedAgain ?? {};
-    return isUsable(id) && !(batch.created_at <= at && runOf(batch) !== run);
-  }
-
-  /** Returns the ids of the batch's requests. */
-  async function readRunning(batch: Batch): Promise<string[]> {
-    const all: string[] = [];
+  async function readRunning(batch: Batch): Promise<Joinable> {
     const ids: string[] = [];
+    let size = 0;
     const lines = linesOfFile<{ custom_id: string; body: Questions['limits'] }>(api, batch.input_file_id);
     for await (const { custom_id: id, body } of lines) {
-      all.push(id);
-      if ((body.max_tokens ?? 0) >= (questions.limits.max_tokens ?? 0) && isUsableIn(batch, id)) ids.push(id);
+      size++;
+      if ((body.max_tokens ?? 0) >= (questions.limits.max_tokens ?? 0)) ids.push(id);
     }
-    running.push({ batch, ids, size: all.length });
-    return all;
+    return { batch, ids, size };
   }
 
-  /** Returns the ids of the batch's requests, or null if it has lost some. */
-  async function read(source: Batch): Promise<string[] | null> {
-    let batch = source;
-    const ids = hasEnded(batch) ? null : await retried(host, () => readRunning(batch)).catch(nullIfNotFound);
-    if (ids !== null) return ids;
+  async function read(source: Batch): Promise<void> {
+    const joinable = hasEnded(source) ? null : await retried(host, () => readRunning(source)).catch(nullIfNotFound);
+    if (joinable !== null) return void running.push(joinable);
     // A batch that has ended since has lost its input.
-    if (!hasEnded(batch)) batch = await retried(host, () => api.batch(source.id));
-    const ended = await retried(host, () => answers.collect(batch, 'earlier', (id) => isUsableIn(batch, id)));
-    return listsAllRequests(batch) ? ended : null;
+    const batch = hasEnded(source) ? source : await retried(host, () => api.batch(source.id));
+    await retried(host, () => answers.collect(batch, 'earlier'));
   }
 
-  const isAllKept = [...stored.answers].every(([id, { text }]) => text === '' || requests.has(id));
+  const isAllKept = [...stored.answers.keys()].every((id) => requests.has(id));
   for (const source of sourcesOf(plan, listed)) {
-    if (source === 'stored') answers.addStored(stored, isUsable);
+    if (source === 'stored') answers.addStored(stored);
     else if (isAllKept && stored.batches.includes(source.id)) answers.collected.add(source.id);
     else if (answers.texts.size < requests.size) {
       const batch = source.status === 'cancelling' ? await host.follow(() => api.batch(source.id), hasEnded) : source;
-      // Its files may have been deleted. Any older answer to the same prompt may then be one that it has superseded.
-      const ids = await read(batch).catch(nullIfNotFound);
-      const possible = batch.metadata?.['prompt'] === plan.metadata.prompt ? requests.keys() : [];
-      if (supersedes(batch)) for (const id of ids ?? possible) superseded.add(id);
+      // Its files may have been deleted.
+      await read(batch).catch(nullIfNotFound);
     }
   }
   answers.dropOtherWeights();
@@ -89,19 +87,13 @@ export async function readEarlier(
 }
 
 /** The table's batches and its stored answers, newest first. */
-function sourcesOf({ stored, metadata, model }: TablePlan, listed: readonly Batch[]): Source[] {
+function sourcesOf({ stored, metadata }: TablePlan, listed: readonly Batch[]): Source[] {
   const { id: newest, created_at: storedAt = -1 } = stored.newest ?? {};
   const isListed = listed.some(({ id }) => id === newest);
   // A colleague's batch is not listed.
   const known = listed.findIndex((batch) => (isListed ? batch.id === newest : batch.created_at <= storedAt));
   const all = (listed as readonly Source[]).toSpliced(known < 0 ? listed.length : known, 0, 'stored');
-  const isOwn = (source: Source): boolean =>
-    source === 'stored' ? stored.answers.size > 0 : source.metadata?.['table'] === metadata.table;
-  const oldest = all.findLastIndex(isOwn);
-  // The input or the model may have had another name when the rows were asked again.
-  const maySupersede = (source: Source): boolean =>
-    source !== 'stored' && asksAgain(source) && cardOf(source)?.fingerprint === model.fingerprint;
-  return all.filter((source, at) => isOwn(source) || (at < oldest && maySupersede(source)));
+  return all.filter((source) => source === 'stored' || source.metadata?.['table'] === metadata.table);
 }
 
 /** A batch delivers only at its end, so one that mostly has other requests is not worth the wait. */

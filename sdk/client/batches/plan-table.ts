@@ -20,7 +20,7 @@ export interface TableFlags extends TableSource, Omit<QuestionFlags, 'prompt'> {
   readonly sameWeights?: boolean | undefined;
   /** Also keeps the answers of a run whose servers may have had different weights. */
   readonly mixedWeights?: boolean | undefined;
-  /** Discards the earlier answers of these rows, also for later runs. */
+  /** Discards the earlier answers of these rows, also for later runs and for colleagues. */
   readonly askAgain?: boolean | undefined;
 }
 
@@ -69,8 +69,6 @@ export async function planTable(host: TableHost, packing: Packing, given: TableF
   const { kind, fingerprint, context_length: context } = model;
   const metadata = {
     table: tableOf(model),
-    // Another spelling of a placeholder or an escape may give the same requests.
-    prompt: digestOf(flags.prompt.toLowerCase().replaceAll(/\{ *| *\}|\\/g, '')),
     model: model.id,
     name: name.slice(0, 200),
     card: JSON.stringify({ kind, fingerprint, context_length: context }),

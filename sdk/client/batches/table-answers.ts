@@ -22,13 +22,7 @@ interface Origin {
 
 const CHANGED = { reason: 'the model or its settings were changed during the run' };
 
-export const runOf = ({ id, metadata }: Batch): string => metadata?.['run'] ?? id;
-export const asksAgain = ({ metadata }: Batch): boolean => metadata?.['ask_again'] === 'true';
-/** Whether the older answers to the batch's requests no longer count, even where it fails. */
-export const supersedes = (batch: Batch): boolean => asksAgain(batch) && batch.status !== 'cancelled';
-
-/** Whether its files have a line for each request. */
-export const listsAllRequests = (batch: Batch): boolean => hasEnded(batch) && batch.status !== 'failed';
+const runOf = ({ id, metadata }: Batch): string => metadata?.['run'] ?? id;
 
 export const differ = (one: Weights, other: Weights): boolean => (one ?? other) !== (other ?? one);
 
@@ -62,20 +56,22 @@ export class TableAnswers {
     return this.#origins.get(id)?.signs;
   }
 
-  addStored({ answers, weights }: StoredAnswers, isUsable: (id: string) => boolean): void {
-    const usable = [...answers].filter(([id, { text }]) => text !== '' && this.#requests.has(id) && !this.texts.has(id) && isUsable(id));
+  addStored({ answers, weights }: StoredAnswers): void {
+    const usable = [...answers].filter(([id]) => this.#requests.has(id) && !this.texts.has(id));
     for (const [id, { text, signs }] of usable) this.#add(id, text, { weights, signs });
     if (usable.length > 0) this.weights ??= weights;
   }
 
   /**
-   * Adds the answers and failures of an ended batch, and returns its ids. It skips an earlier answer of other weights than the listed ones.
+   * Adds the answers and failures of an ended batch. It skips an earlier answer of other weights than the listed ones.
    *
    * @param age an earlier batch is older than all answers so far, and one of this run is newer
+   * @param only the requests to take from it. Default: all
    */
-  async collect(batch: Batch, age: 'earlier' | 'this run', isUsable: (id: string) => boolean): Promise<string[]> {
+  async collect(batch: Batch, age: 'earlier' | 'this run', only?: ReadonlySet<string>): Promise<void> {
     const { model, questions } = this.#plan;
     const ids: string[] = [];
+    const isUsable = (id: string): boolean => only?.has(id) ?? true;
     let latest = age === 'this run' ? this.#newestAt : this.weights === undefined ? 0 : Infinity;
     for await (const { custom_id: id, response } of linesOfFile<ResponseLine>(this.#api, batch.output_file_id)) {
       // After a return to earlier weights, their answers count again.
@@ -102,10 +98,7 @@ export class TableAnswers {
       ids.push(line.custom_id);
       if (isUsable(line.custom_id)) this.problems.set(line.custom_id, failureOf(line));
     }
-    // The next run must read the failures of a superseding batch again, or it would take older answers.
-    const covered = supersedes(batch) ? this.texts : this.#requests;
-    if (listsAllRequests(batch) && ids.every((id) => covered.has(id))) this.collected.add(batch.id);
-    return ids;
+    if (hasEnded(batch) && batch.status !== 'failed' && ids.every((id) => this.#requests.has(id))) this.collected.add(batch.id);
   }
 
   /** Turns the answers of other weights than the newest into problems. */

@@ -11,12 +11,9 @@ import type { WeightSigns } from './responses.ts';
 const SEARCHED_BATCHES = 100;
 
 export interface StoredAnswer {
-  /** Empty if the request has lost its answer to `askedAgain`, and has no new one. */
   readonly text: string;
   /** What its server has shown. */
   readonly signs?: WeightSigns | undefined;
-  /** The latest run that asked it again, which a colleague cannot list. Earlier batches do not count for this request. */
-  readonly askedAgain?: { readonly run: string; readonly at: number } | undefined;
 }
 
 /** What a caller may keep for the next run. */
@@ -47,14 +44,15 @@ export interface KeepChoice {
 }
 
 export interface TableHost {
-  readonly api: Pick<GridApi, 'callableModel' | 'addFile' | 'openFile' | 'createBatch' | 'batches' | 'batch' | 'device'>;
+  readonly api: Pick<
+    GridApi,
+    'callableModel' | 'addFile' | 'openFile' | 'createBatch' | 'batches' | 'batch' | 'device' | 'requestRevisions' | 'discardAnswers'
+  >;
   /** Repeats `poll` until `isOver`, also through an outage of the grid. */
   readonly follow: <T>(poll: () => Promise<T>, isOver: (state: T) => boolean) => Promise<T>;
   /** False asks about all rows again. It throws if nobody can be asked. */
   readonly keepsAnswers: (choice: KeepChoice) => Promise<boolean>;
   readonly onProgress: (text: string) => void;
-  /** The rows were sent again, and these stored answers remain. The grid may forget that batch before the next run. */
-  readonly onDiscarded?: (remaining: StoredAnswers) => Promise<void>;
 }
 
 export interface TablePlan {
@@ -70,7 +68,7 @@ export interface TablePlan {
   readonly mixedWeights: boolean;
   readonly askAgain: boolean;
   readonly fillerOf: ReturnType<typeof rowFiller>;
-  readonly metadata: Readonly<Record<'table' | 'prompt' | 'model' | 'name' | 'card', string>>;
+  readonly metadata: Readonly<Record<'table' | 'model' | 'name' | 'card', string>>;
 }
 
 /** The model of a table's batch, as its run found it. */

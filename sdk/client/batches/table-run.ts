@@ -6,20 +6,21 @@ import { sha256Of } from '#runtime/files/file-platform.ts';
 
 import { type Batch, BATCH_ENDPOINTS } from '../api/models.ts';
 import { counted, sizeText } from '../pack/amounts.ts';
-import { readEarlier } from './earlier-answers.ts';
+import { readEarlier, revisionsOf } from './earlier-answers.ts';
 import { freeNames, tableBytes, type TableFormat } from './output-table.ts';
 import { hasEnded, problemLines, progressMeter } from './progress.ts';
 import { DEFAULT_COLUMN, type Question } from './questions.ts';
 import { type Failure, failureLines } from './responses.ts';
-import { asksAgain, differ, type Problem, runOf, TableAnswers } from './table-answers.ts';
-import { latestBatches, retried, type StoredAnswer, type StoredAnswers, type TableHost, type TablePlan } from './table-plan.ts';
+import { differ, type Problem, TableAnswers } from './table-answers.ts';
+import { latestBatches, retried, type StoredAnswers, type TableHost, type TablePlan } from './table-plan.ts';
 import { explain } from './weight-doubts.ts';
 
 /**
  * Asks a model about each row of a table, for the CLI and the web UI: `planTable`, then `start`, `finish` and `bytes`.
  *
  * A request's `custom_id` is a hash of the model's fingerprint and the request, so equal rows are sent once, and an answer is valid wherever
- * it is found: in what the caller has stored, or in an earlier batch.
+ * it is found: in what the caller has stored, or in an earlier batch. To discard answers, the grid gives their requests a new revision, which
+ * follows the hash in the id. No copy of those answers then matches a request.
  */
 
 /** A character has at most three bytes, and the rest of the form needs room too. */
@@ -27,7 +28,9 @@ const MAX_BATCH_CHARACTERS = FILE_LIMIT / 3 - 1_024;
 /** Takes the place of an id. */
 const NO_TEXT = 'there is no text for the prompt';
 
-export const digestOf = (...parts: unknown[]): string => sha256Of(Buffer.from(JSON.stringify(parts))).slice(0, 32);
+const DIGEST_LENGTH = 32;
+
+export const digestOf = (...parts: unknown[]): string => sha256Of(Buffer.from(JSON.stringify(parts))).slice(0, DIGEST_LENGTH);
 
 export class TableRun {
   /** The batches that this run waits for. */
@@ -37,7 +40,7 @@ export class TableRun {
   readonly #host: TableHost;
   readonly #plan: TablePlan;
   /** For each row, the ids of its questions, or why it is not sent. */
-  readonly #rows: (readonly string[] | string)[];
+  #rows: (readonly string[] | string)[];
   /** The first row and the question of each id. */
   readonly #requests = new Map<string, readonly [row: number, question: Question]>();
   /** The requests that this run takes from each batch that it has joined. */
@@ -45,14 +48,10 @@ export class TableRun {
   #answers: TableAnswers;
   #reused: readonly string[] = [];
   #newest: Batch | undefined;
-  /** The caller's answers, without those that this run has discarded. */
-  #stored: StoredAnswers;
-  #askingAgain: 'no' | 'sending' | 'sent' = 'no';
 
   constructor(host: TableHost, plan: TablePlan) {
     this.#host = host;
     this.#plan = plan;
-    this.#stored = plan.stored;
     this.#answers = new TableAnswers(host.api, plan, this.#requests);
     this.#rows = plan.table.rows.map(({ problem, isBlank }, row) => {
       if (isBlank === true) return [];
@@ -74,10 +73,7 @@ export class TableRun {
   }
 
   /** The option with which the next run continues this one without a question. */
-  get optionToContinue(): '--same-weights' | '--mixed-weights' | '--ask-again' | undefined {
-    // Requests that were never sent, or whose batch was given up, would get their earlier answers back.
-    const isGivenUp = this.batches.some((batch) => asksAgain(batch) && ['failed', 'cancelled'].includes(batch.status));
-    if (this.#askingAgain === 'sending' || isGivenUp) return '--ask-again';
+  get optionToContinue(): '--same-weights' | '--mixed-weights' | undefined {
     if (this.#answers.doubted.size > 0) return '--mixed-weights';
     return this.#plan.model.weights_identified ? undefined : '--same-weights';
   }
@@ -86,6 +82,7 @@ export class TableRun {
   async start(): Promise<void> {
     const { model, sameWeights, askAgain } = this.#plan;
     if (askAgain) return this.#askAgain();
+    await this.#revise(false);
     const listed = await retried(this.#host, () => latestBatches(this.#host));
     this.#newest = listed[0];
     const { joined, missing } = await readEarlier(this.#host, this.#plan, { requests: this.#requests, answers: this.#answers, listed });
@@ -110,7 +107,7 @@ export class TableRun {
     const doubt = this.#answers.takeDoubt(this.batches);
     if (doubt !== undefined && !mixedWeights) {
       const { cause: sign, condition } = await explain(this.#host, doubt);
-      const cause = `Some answers of ${model.id} may have other weights than the rest: ${sign}`;
+      const cause = `Some answers of ${model.id} may have other weights or settings than the rest: ${sign}`;
       return this.#host.keepsAnswers({ cause, condition, answers: counted(this.#answers.texts.size, 'answer'), option: '--mixed-weights' });
     }
     const cause = `The grid cannot tell whether ${model.id} still has the weights of an earlier run`;
@@ -118,20 +115,24 @@ export class TableRun {
   }
 
   async #askAgain(): Promise<void> {
-    const all = new Set(this.#requests.keys());
     this.#checkOnline();
+    await this.#revise(true);
     this.#answers = new TableAnswers(this.#host.api, this.#plan, this.#requests);
     this.batches = [];
     this.#reused = [];
     this.counts.reused = 0;
-    this.#askingAgain = 'sending';
-    await this.#send(all);
-    this.#askingAgain = 'sent';
-    const [first] = this.batches;
-    const mark = { text: '', askedAgain: first && { run: runOf(first), at: first.created_at } };
-    const answers = new Map([...this.#stored.answers, ...Array.from(all, (id) => [id, mark] as const)]);
-    this.#stored = { ...this.#stored, batches: [], answers };
-    await this.#host.onDiscarded?.(this.#stored);
+    await this.#send(new Set(this.#requests.keys()));
+  }
+
+  /** Gives the ids their current revisions, or new ones. */
+  async #revise(discards: boolean): Promise<void> {
+    const digestIn = (id: string): string => id.slice(0, DIGEST_LENGTH);
+    const revisions = await revisionsOf(this.#host, Array.from(this.#requests.keys(), digestIn), discards);
+    const revised = (id: string): string => (revisions.has(digestIn(id)) ? `${digestIn(id)}-${revisions.get(digestIn(id))}` : id);
+    const requests = [...this.#requests];
+    this.#requests.clear();
+    for (const [id, request] of requests) this.#requests.set(revised(id), request);
+    this.#rows = this.#rows.map((ids) => (typeof ids === 'string' ? ids : ids.map(revised)));
   }
 
   #checkOnline(): void {
@@ -167,8 +168,7 @@ export class TableRun {
       return this.batches.every(hasEnded);
     };
     await follow(poll, (isOver) => isOver);
-    for (const batch of this.batches)
-      await retried(this.#host, () => this.#answers.collect(batch, 'this run', (id) => this.#joined.get(batch.id)?.has(id) ?? true));
+    for (const batch of this.batches) await retried(this.#host, () => this.#answers.collect(batch, 'this run', this.#joined.get(batch.id)));
     this.#answers.dropOtherWeights();
     this.counts.reused = this.#reused.filter((id) => this.#answers.texts.has(id)).length;
     if (await this.#keepsAnswers(0)) return;
@@ -176,19 +176,17 @@ export class TableRun {
     await this.finish();
   }
 
-  /** The answers of this run's rows, and the marks of all rows that were ever asked again. */
+  /** The answers of this run's rows. */
   get stored(): StoredAnswers {
     const newest = this.#newest && { id: this.#newest.id, created_at: this.#newest.created_at };
     const { collected, texts, weights } = this.#answers;
-    const answers = new Map<string, StoredAnswer>();
-    for (const [id, { askedAgain }] of this.#stored.answers) if (askedAgain) answers.set(id, { text: '', askedAgain });
-    for (const [id, text] of texts) answers.set(id, { text, signs: this.#answers.signsOf(id), askedAgain: answers.get(id)?.askedAgain });
+    const answers = new Map(Array.from(texts, ([id, text]) => [id, { text, signs: this.#answers.signsOf(id) }]));
     return { batches: [...collected], answers, newest, weights, model: this.#plan.model };
   }
 
-  /** Also has the stored answers of other rows. Later batches may have superseded those, so `newest` stays. */
+  /** Also has the stored answers of other rows. Later batches may have newer ones, so `newest` stays. */
   get storedWithOthers(): StoredAnswers {
-    const stored = this.#stored;
+    const { stored } = this.#plan;
     const { model, answers, weights } = this.stored;
     // The next run finds this run's answers in their batches.
     if (differ(weights, stored.weights)) return stored;
@@ -312,12 +310,7 @@ export class TableRun {
       input_file_id: id,
       endpoint: questions.endpoint,
       completion_window: '24h',
-      metadata: {
-        ...metadata,
-        run: this.batches[0]?.metadata?.['run'] ?? id,
-        ...(this.#askingAgain !== 'no' && { ask_again: 'true' }),
-        delete_input: 'true',
-      },
+      metadata: { ...metadata, run: this.batches[0]?.metadata?.['run'] ?? id, delete_input: 'true' },
     };
     let tries = 0;
     return retried(this.#host, async () => {

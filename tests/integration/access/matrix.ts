@@ -353,6 +353,8 @@ export const ROUTES: Readonly<Record<string, Row>> = {
   'POST /v1/batches': { access: 'ownerOnly', body: the.batchRequest },
   'GET /v1/batches': { access: 'anyKey', query: { limit: '100', after: 'a' } },
   'GET /v1/batches/:id': { access: 'ownerOnly', of: the.batch },
+  'POST /v1/batches/revisions': { access: 'anyKey', body: () => ({ requests: [] }) },
+  'POST /v1/batches/discard': { access: 'anyKey', body: () => ({ requests: [] }) },
   'POST /v1/batches/:id/cancel': { access: 'ownerOnly', of: the.batch },
 };
 

@@ -274,6 +274,11 @@ export const OF_BATCHES: Decisions = {
     const order = await batchOf(scene);
     return shows(`/v1/batches/${(await decide([], order)).id}`, { ...order, cancelling_at: null });
   },
+  async 'POST /v1/batches/discard'(_scene, decide) {
+    const body = { requests: [randomUUID().replaceAll('-', '')] };
+    const revised = await decide([], body);
+    return async ({ admin }) => expect(await admin.post('/v1/batches/revisions', body)).toEqual(revised);
+  },
   async 'POST /v1/batches/:id/cancel'(scene, decide) {
     const { id } = await scene.admin.post<{ id: string }>('/v1/batches', await batchOf(scene));
     await decide([id]);

@@ -11,6 +11,7 @@ type Serving = Pick<
   Store,
   | 'recordUsage' | 'usageSums' | 'modelsFirstSeen'
   | 'setKeyLimits' | 'keyLimits' | 'saveFile' | 'findFile' | 'listFiles' | 'deleteFile'
+  | 'reviseRequests' | 'requestRevisions'
   | 'saveBatch' | 'updateBatch' | 'findBatch' | 'listBatches' | 'holdBatches' | 'cancelBatch' | 'recordBatchResults' | 'answeredLines' | 'batchResults'
 >; // prettier-ignore
 
@@ -48,6 +49,11 @@ function sums(tables: Tables, { tenant, apiKey, from, to }: Parameters<Store['us
     });
   }
   return [...groups].sort(([a], [b]) => (a < b ? -1 : 1)).map(([, sum]) => sum);
+}
+
+function revisionsOf({ requestRevisions }: Tables, tenant: string, requests: readonly string[]): Record<string, string> {
+  const known = requests.filter((request) => requestRevisions.has(`${tenant} ${request}`));
+  return Object.fromEntries(known.map((request) => [request, requestRevisions.get(`${tenant} ${request}`) ?? '']));
 }
 
 /** Each method is one statement, and locks the same rows as in PostgreSQL. */
@@ -172,6 +178,11 @@ export function servingMethods(connection: Connection, tables: Tables): Serving 
         const batch = tables.batches.get(id);
         if (batch?.open === true && batch.cancelAt === null) tx.put(tables.batches, id, { ...batch, cancelAt: at });
       }),
+    reviseRequests: (tenant, requests, revision) =>
+      write('reviseRequests', `revisions ${tenant}`, (tx) => {
+        for (const request of requests) tx.put(tables.requestRevisions, `${tenant} ${request}`, revision);
+      }),
+    requestRevisions: (tenant, requests) => connection.read('requestRevisions', () => revisionsOf(tables, tenant, requests)),
     recordBatchResults: (batch, results) =>
       write('recordBatchResults', `results ${batch}`, (tx) => {
         for (const result of results) {

@@ -208,6 +208,7 @@ export interface Tables {
   readonly batches: Map<string, BatchRow & { readonly holder: string | null; readonly heldUntil: number; readonly risk: number }>;
   /** By batch and line. */
   readonly batchResults: Map<string, BatchResultRow>;
+  readonly requestRevisions: Map<string, string>;
   readonly environments: Map<string, EnvironmentRow>;
   /** By step, time and tenant. */
   readonly historyBuckets: Map<string, HistoryBucketRow>;
@@ -292,6 +293,7 @@ export function emptyTables(): Tables {
     files: new Map(),
     batches: new Map(),
     batchResults: new Map(),
+    requestRevisions: new Map(),
     environments: new Map(),
     historyBuckets: new Map(),
     availability: new Map(),

@@ -89,6 +89,15 @@ export function batchRoutes(serve: Serve, context: InferenceContext, batches: Ba
 
   serve('GET /v1/batches/:id', async ({ params, by }) => shown(await find(params.id, by)));
 
+  serve('POST /v1/batches/revisions', async ({ body, by }) => ({ revisions: await store.requestRevisions(by.tenant, body.requests) }));
+
+  serve('POST /v1/batches/discard', async ({ body: { requests }, by }) => {
+    await admitBytes(services, by.tenant, 0, host.clock.wall());
+    const revision = randomId();
+    await store.reviseRequests(by.tenant, requests, revision);
+    return { revisions: Object.fromEntries(requests.map((request) => [request, revision])) };
+  });
+
   serve('POST /v1/batches/:id/cancel', async ({ params, by }) => {
     const row = await find(params.id, by);
     return batches.cancel(row);

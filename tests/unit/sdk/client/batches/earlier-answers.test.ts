@@ -116,22 +116,22 @@ describe.each(['stored answers', 'the grid’s batches', 'both'])('after a finis
     expect(grid.batches).toHaveLength(2);
   });
 
-  it('keeps the old answers if that batch was cancelled', async () => {
+  it.each(['cancelled', 'cancelling'] as const)('brings back no discarded answer if that batch is %s', async (status) => {
     const { grid, sameWeights } = await afterRun();
     grid.reply = busy;
     await grid.run(FILES, AGAIN);
-    grid.batches[1] = { ...grid.batches[1], status: 'cancelled' };
-    expect(await sameWeights()).toBe(tableOf('old'));
+    grid.batches[1] = { ...grid.batches[1], status };
+    const { batch } = grid.api;
+    grid.api.batch = async (id) => (id === '1' ? { ...grid.batches[1], status: 'cancelled' } : batch(id));
+    grid.reply = () => said('new');
+    expect(await sameWeights()).toBe(tableOf('new'));
   });
 
-  it('keeps the old answers while that batch is being cancelled', async () => {
+  it('brings back no answer that a colleague has discarded for another destination', async () => {
     const { grid, sameWeights } = await afterRun();
-    grid.reply = busy;
-    await grid.run(FILES, AGAIN);
-    grid.batches[1] = { ...grid.batches[1], status: 'cancelling' };
-    grid.api.batch = async () => ({ ...grid.batches[1], status: 'cancelled' });
-    expect(await sameWeights()).toBe(tableOf('old'));
-    expect(grid.batches).toHaveLength(2);
+    await grid.run(FILES, { ...AGAIN, limit: 1 });
+    grid.api.batches = async () => ({ data: grid.batches.filter(({ id }) => id !== '1').toReversed() });
+    expect(await sameWeights()).toBe(tableOf('new', 'old'));
   });
 
   it('keeps the old answers if the lost batch had another prompt', async () => {
@@ -167,13 +167,14 @@ it('keeps the answers of --ask-again when the grid no longer lists their batch',
   expect(grid.batches).toEqual([]);
 });
 
-it('a trial with other weights stores no answer that it has discarded', async () => {
+it('a trial with other weights brings back no answer that it has discarded', async () => {
   const grid = changingGrid({ model_weights: 'one' }, { model_weights: 'two' });
   const { stored } = await grid.run(FILES, { limit: 1 });
   const trial = await grid.plan(FILES, { ...AGAIN, limit: 1 }, undefined, stored);
   await trial.start();
   await trial.finish();
-  expect([...trial.storedWithOthers.answers.values()]).toMatchObject([{ text: '' }]);
+  grid.batches.length = 0;
+  expect((await grid.run(FILES, SAME, 'csv', trial.storedWithOthers)).text).toBe(tableOf('new'));
 });
 
 it('asks before it joins a running batch', async () => {
@@ -195,18 +196,17 @@ it('takes no superseded answer from a batch that it joins', async () => {
   expect(grid.sent.map(promptOf)).toEqual(['x', 'y', 'x']);
 });
 
-it('continues with --same-weights only if all rows were sent again, and not cancelled', async () => {
+it('continues with --same-weights, and without the discarded answers, if the rows could not be sent again', async () => {
   const grid = unidentifiedGrid();
-  const sent = await grid.plan(FILES, AGAIN);
-  await sent.start();
-  expect(sent.optionToContinue).toBe('--same-weights');
-  grid.api.batch = async () => ({ ...grid.batches[0], status: 'cancelled' });
-  await sent.finish();
-  expect(sent.optionToContinue).toBe('--ask-again');
+  const { stored } = await grid.run(FILES);
+  const { addFile } = grid.api;
   grid.api.addFile = () => Promise.reject(new GridError('CONFLICT', 'the store is full'));
   const unsent = await grid.plan(FILES, AGAIN);
   await expect(unsent.start()).rejects.toThrow('full');
-  expect(unsent.optionToContinue).toBe('--ask-again');
+  expect(unsent.optionToContinue).toBe('--same-weights');
+  grid.api.addFile = addFile;
+  grid.reply = () => said('new');
+  expect((await grid.run(FILES, SAME, 'csv', stored)).text).toBe(tableOf('new'));
 });
 
 it('refuses both options together', async () => {
@@ -282,13 +282,13 @@ describe('a table does not mix the answers of two listed digests', () => {
     expect((await grid.run({ 't.csv': 'text\nx\n' }, SAME, 'csv', stored)).text).toContain('x,new');
   });
 
-  it('and keeps its own answers after a comparison with other weights', async () => {
+  it('and brings back no discarded answer when the server returns to its weights', async () => {
     const grid = replaced();
     const one = { 't.csv': 'text\nx\n' };
     const { stored } = await grid.run(one);
     await grid.run(one, AGAIN);
     grid.server.listed = 'one';
-    expect([(await grid.run(one, SAME, 'csv', stored)).text, grid.sent.length]).toEqual([expect.stringContaining('x,old'), 2]);
+    expect([(await grid.run(one, SAME, 'csv', stored)).text, grid.sent.length]).toEqual([expect.not.stringContaining('x,old'), 3]);
   });
 
   it('in a batch that has ended without a client', async () => {
