@@ -50,7 +50,7 @@ export const OPEN_TO = {
 
 /** The rows that leave no entry in the audit log. */
 export const UNAUDITED =
-  /^(GET|OPTIONS) |^POST \/api\/(exec\/|pools\/:name\/autoscale$)|^PUT \/objects\/|^\w+ \/uploads\/|^POST \/(v1\/(?!files|batches)|api\/sign-in\/(oidc|cli)|api\/jobs\/:id\/(shards|results|calls|upload)$|api\/deployments\/:name\/:kind\/|api\/(show|pull|chat|generate|embed|embeddings)$|join\/)|^(jobs|devices|watch|unwatch|shard|why|devices:unwatch|map|map:unwatch)$/;
+  /^(GET|OPTIONS) |^POST \/api\/(exec\/|pools\/:name\/autoscale$)|^PUT \/objects\/|^\w+ \/uploads\/|^POST \/(v1\/(?!files|batches)|v1\/batches\/revisions$|api\/sign-in\/(oidc|cli)|api\/jobs\/:id\/(shards|results|calls|upload)$|api\/deployments\/:name\/:kind\/|api\/(show|pull|chat|generate|embed|embeddings)$|join\/)|^(jobs|devices|watch|unwatch|shard|why|devices:unwatch|map|map:unwatch)$/;
 
 export interface Row {
   readonly access: keyof typeof ACCESS;
