@@ -50,7 +50,7 @@ export const OPEN_TO = {
 
 /** The rows that leave no entry in the audit log. */
 export const UNAUDITED =
-  /^(GET|OPTIONS) |^POST \/api\/(exec\/|pools\/:name\/autoscale$)|^PUT \/objects\/|^\w+ \/uploads\/|^POST \/(v1\/(?!files|batches)|api\/sign-in\/(oidc|cli)|api\/jobs\/:id\/(shards|results|calls|upload)$|api\/deployments\/:name\/:kind\/|api\/(show|pull|chat|generate|embed|embeddings)$|join\/)|^(jobs|devices|watch|unwatch|shard|why|devices:unwatch|map|map:unwatch)$/;
+  /^(GET|OPTIONS) |^POST \/api\/(exec\/|pools\/:name\/autoscale$)|^PUT \/objects\/|^\w+ \/uploads\/|^POST \/(v1\/(?!files|batches)|v1\/batches\/revisions$|api\/sign-in\/(oidc|cli)|api\/jobs\/:id\/(shards|results|calls|upload)$|api\/deployments\/:name\/:kind\/|api\/(show|pull|chat|generate|embed|embeddings)$|join\/)|^(jobs|devices|watch|unwatch|shard|why|devices:unwatch|map|map:unwatch)$/;
 
 export interface Row {
   readonly access: keyof typeof ACCESS;
@@ -353,6 +353,8 @@ export const ROUTES: Readonly<Record<string, Row>> = {
   'POST /v1/batches': { access: 'ownerOnly', body: the.batchRequest },
   'GET /v1/batches': { access: 'anyKey', query: { limit: '100', after: 'a' } },
   'GET /v1/batches/:id': { access: 'ownerOnly', of: the.batch },
+  'POST /v1/batches/revisions': { access: 'anyKey', body: () => ({ requests: [] }) },
+  'POST /v1/batches/discard': { access: 'anyKey', body: () => ({ requests: [] }) },
   'POST /v1/batches/:id/cancel': { access: 'ownerOnly', of: the.batch },
 };
 
