@@ -38,6 +38,7 @@ export type IdentifyFiles = (shown: readonly string[]) => Promise<FileStamp>;
 const HASHER = fileURLToPath(new URL('./hash-weights.main.ts', import.meta.url));
 /** For a listing, and for one step of the hashing. */
 const TIMEOUT_MS = 30_000;
+const RETRY_MS = 300_000;
 /** Some file systems round their times. */
 const ROUNDING_MS = 2_000;
 /** A job has chosen the paths after `--`, which must stay in /usr. Any write or replacement gives a file another change time or inode. */
@@ -48,7 +49,7 @@ const LISTING = `for top; do
 done`;
 const ABSOLUTE_PATH = /(?<![\w/.])\/[^\s"'`\\:;,()|&<>]+/g;
 /** They name folders of programs. */
-const SEARCH_PATHS = new Set(['PATH', 'LD_LIBRARY_PATH', 'PYTHONPATH', 'CUDA_HOME']);
+const SEARCH_PATH = /(?<!\w)(PATH|LD_LIBRARY_PATH|PYTHONPATH|CUDA_HOME)=\S*/g;
 
 /** A path with a space is found only at the end of a word. */
 const pathsIn = (words: readonly string[]): string[] =>
@@ -63,10 +64,13 @@ function mountsOf({ access }: OwnerFolders, { process }: AttemptSpec): WeightsQu
 export function watchFiles(owner: OwnerFolders, command: AttemptSpec, startedAt: number): IdentifyFiles {
   const atStart = stampFiles(owner, command);
   const known = new Map<string, Promise<FileStamp>>();
+  const retryAt = new Map<string, number>();
   const unknown = randomUUID();
   async function identify(shown: readonly string[]): Promise<FileStamp> {
     const first = await atStart;
     const hashed = await hashWeights(owner, command, shown).catch(() => undefined);
+    // A network file system may answer again later.
+    if (hashed === undefined) retryAt.set(shown.join('\n'), performance.now() + RETRY_MS);
     // The files may have been replaced before the server read them, or after.
     const second = await stampFiles(owner, command);
     const isAsLoaded = hashed !== undefined && ((first !== undefined && first === second) || hashed.changedAt < startedAt - ROUNDING_MS);
@@ -75,6 +79,7 @@ export function watchFiles(owner: OwnerFolders, command: AttemptSpec, startedAt:
   }
   return (shown) => {
     const key = shown.join('\n');
+    if (performance.now() > (retryAt.get(key) ?? Infinity)) for (const map of [known, retryAt]) map.delete(key);
     const stamp = known.get(key) ?? identify(shown);
     known.set(key, stamp);
     return stamp;
@@ -100,7 +105,7 @@ async function hashWeights(owner: OwnerFolders, command: AttemptSpec, shown: rea
   const query: WeightsQuery = {
     mounts: mountsOf(owner, command),
     software: owner.software ?? [],
-    named: pathsIn([...argv, ...Object.entries(env).flatMap(([name, value]) => (SEARCH_PATHS.has(name) ? [] : value))]),
+    named: pathsIn([...argv, ...Object.entries(env).map((pair) => pair.join('='))].map((word) => word.replaceAll(SEARCH_PATH, ''))),
     shown,
     cache: path.join(owner.stateFolder, 'file-hashes'),
   };

@@ -54,6 +54,9 @@ function hostPath(name: string): string {
 function withFile<T>(file: string, use: (descriptor: number) => T): T {
   const descriptor = fs.openSync(file, fs.constants.O_RDONLY | fs.constants.O_NOFOLLOW | fs.constants.O_NONBLOCK);
   try {
+    // A writer of a shared folder may have put a link on the way since the path was checked.
+    const opened = process.platform === 'linux' ? fs.readlinkSync(`/proc/self/fd/${descriptor}`) : fs.realpathSync(file);
+    if (opened !== file || !fs.fstatSync(descriptor).isFile()) throw new Error(`${file} was replaced`);
     return use(descriptor);
   } finally {
     fs.closeSync(descriptor);
@@ -123,10 +126,10 @@ function hashOf(file: string): string {
   return digest;
 }
 
-/** When the path last got other contents: by a write, a new link, or a renamed folder. A new entry of a folder sets both of its times. */
+/** When the path last got other contents: by a write, a new link, or a renamed folder. Unlike a new entry, renaming also changes the parent. */
 function changeTimeOf(file: string): number {
   const stats = fs.lstatSync(file);
-  const own = stats.isDirectory() && stats.ctimeMs === stats.mtimeMs ? 0 : stats.ctimeMs;
+  const own = stats.isDirectory() ? Math.min(stats.ctimeMs, fs.statSync(path.dirname(file)).ctimeMs) : stats.ctimeMs;
   return file === path.dirname(file) ? own : Math.max(own, changeTimeOf(path.dirname(file)));
 }
 

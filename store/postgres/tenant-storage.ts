@@ -64,6 +64,7 @@ function partsOf(tenant: string) {
     union all select 'file', id, 'files', sha256, null from api_files where tenant = ${tenant}
     union all select null, null, 'files', null, octet_length(r.body) from batches b, lateral (select body from batch_results where batch = b.id offset 0) r
     where b.tenant = ${tenant} and counted_bytes is null
+    union all select null, null, 'files', null, octet_length(request || revision) from request_revisions where tenant = ${tenant}
     union all select null, null, 'logs', null, octet_length(statement) from answers where tenant = ${tenant} and at > ${answersUntil(tenant)}
   `;
 }

@@ -36,6 +36,8 @@ interface Probes {
   /** Starts when `started` has ended. */
   waiting?: Promise<ShownWeights> | undefined;
   last?: ShownWeights & { readonly at: number };
+  /** Those of the last probe that had any. */
+  paths?: ShownWeights['paths'];
   /** The last known adapters, the outage after which they were first asked for, and the request that renews them. */
   adapters?: readonly string[];
   adaptersSince?: number;
@@ -83,6 +85,7 @@ function nextProbe(server: ObservedServer, traits: UpstreamTraits, probes: Probe
       adaptersOf(server, traits, probes),
     ]);
     const shown = { ...rest, paths: paths && [...paths, ...adapters] };
+    probes.paths = shown.paths ?? probes.paths;
     probes.last = { ...shown, at: server.host.clock.now() };
     return shown;
   });
@@ -144,7 +147,7 @@ export async function withSigns<Work extends WatchedWork & { readonly onProgress
   // Ollama's digest is a hash of the weights, so its restart casts no doubt on them.
   const isHashed = kind === 'ollama' && traits.weights !== undefined;
   const { model = '', fingerprint = '' } = seen;
-  const stamp = await Promise.race([filesOf(server, paths ?? [], work.onProgress), cancelled.then(() => undefined)]);
+  const stamp = await Promise.race([filesOf(server, paths ?? probes.paths ?? [], work.onProgress), cancelled.then(() => undefined)]);
   // An answer without its signs would agree with any other.
   work.signal.throwIfAborted();
   // The answer may come from either folder.

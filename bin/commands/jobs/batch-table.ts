@@ -105,7 +105,8 @@ async function saveAnswers(file: string | null, { answers, ...head }: StoredAnsw
 async function keepsAnswers({ cause, condition, answers, option }: KeepChoice, { askAgain }: TableOptions): Promise<boolean> {
   const proviso = condition === undefined ? '' : `, which helps only if ${condition}`;
   if (canAsk()) note(`${cause}.`);
-  const isKept = canAsk() ? await confirm(`Keep its ${answers}? Otherwise all rows are asked again${proviso}.`, null) : null;
+  const question = `Keep its ${answers}? Otherwise they are discarded, also for your colleagues, and all rows are asked again${proviso}.`;
+  const isKept = canAsk() ? await confirm(question, null) : null;
   if (isKept !== null) return isKept;
   const keeping = askAgain === true ? `replace --ask-again with ${option}` : `add ${option}`;
   throw new GridError('CONFLICT', cause, {

@@ -6,7 +6,7 @@ import { path, readChunks } from '#runtime/files/file-platform.ts';
 import { joinChunks } from '#runtime/chunks/fixed-parts.ts';
 
 import { columnNameOf, linesOf, usedWidthOf } from '../pack/csv-layout.ts';
-import { checkRecord, type CsvRecord, delimiterOf, headerOf, readRecords } from '../pack/csv-table.ts';
+import { checkWidth, checkRecord, type CsvRecord, delimiterOf, headerOf, readRecords } from '../pack/csv-table.ts';
 import { parseLine } from '../pack/jsonl-table.ts';
 import type { Packing } from '../pack/packing.ts';
 import { lineError, MAX_LINE_BYTES, readWhole, type TextSource, type WholeText } from '../pack/read-lines.ts';
@@ -64,12 +64,14 @@ async function readCsv(source: TextSource, wanted: readonly string[]): Promise<I
   const [first, ...others] = all.slice(0, all.findLastIndex(({ cells }) => usedWidthOf(cells) > 0) + 1);
   if (first === undefined) return { names: [], columns: [], rows: [] };
   const cellNames = first.cells.map(columnNameOf);
+  checkWidth(first, source);
   // Unlike a job's columns, these may share a name.
   const named = headerOf({ ...first, cells: cellNames.map((name, at) => (cellNames.indexOf(name) === at ? name : '')) }, silent, wanted);
   // The last columns may have no name. But in rows of unequal length, a value there may come from an unquoted delimiter.
   const isRegular = others.every(({ cells }) => cells.length === cellNames.length || usedWidthOf(cells) === 0);
   const usedWidth = (isRegular ? others : []).reduce((most, { cells }) => Math.max(most, usedWidthOf(cells)), usedWidthOf(cellNames));
   const header = { ...named, usedWidth };
+  if (isRegular) for (const record of others) checkWidth(record, source);
   // An empty line is a row only in a table of one column.
   const records = others.filter(({ cells }) => header.usedWidth === 1 || cells.length > 1 || usedWidthOf(cells) > 0);
   const width = records.reduce((most, { cells }) => Math.max(most, cells.length), first.cells.length);

@@ -86,13 +86,18 @@ export function checkRecord({ line, cells }: CsvRecord, header: Header, name: st
   return values;
 }
 
-export function headerOf(record: CsvRecord, { name }: TextSource, wanted: readonly string[]): Header {
+export function checkWidth({ line, cells }: CsvRecord, { name }: TextSource): void {
+  const width = usedWidthOf(cells);
+  if (width > MAX_COLUMNS) throw lineError(name, line, `has ${width} columns; the limit is ${MAX_COLUMNS}`, 'remove unused columns');
+}
+
+export function headerOf(record: CsvRecord, source: TextSource, wanted: readonly string[]): Header {
+  checkWidth(record, source);
   const { line, cells } = record;
-  const refuse = (problem: string, fix: string): GridError => lineError(name, line, problem, fix);
+  const refuse = (problem: string, fix: string): GridError => lineError(source.name, line, problem, fix);
   const all = cells.map(columnNameOf);
   const names = all.filter((column) => column !== '');
   const usedWidth = usedWidthOf(cells);
-  if (usedWidth > MAX_COLUMNS) throw refuse(`has ${usedWidth} columns; the limit is ${MAX_COLUMNS}`, 'remove unused columns');
   const addHeader = 'add a first line with the names of the columns';
   if (names.some((column) => column.length > MAX_NAME_LENGTH)) {
     throw refuse(`has a column name of more than ${MAX_NAME_LENGTH} characters`, addHeader);

@@ -39,7 +39,7 @@ function partsOfJob(tables: Tables, { row, votes, reused, appended, reports, log
   ];
 }
 
-/** Unlike PostgreSQL, it leaves out batches and signed completions, and counts the jobs of a deployment as jobs. */
+/** Unlike PostgreSQL, it leaves out batches, revisions and signed completions, and counts the jobs of a deployment as jobs. */
 function holdersOf(tables: Tables, tenant: string): (readonly [Holder, Part[]])[] {
   const holders: (readonly [Holder, Part[]])[] = [];
   for (const job of tables.jobs.values())

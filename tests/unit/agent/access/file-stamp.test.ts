@@ -143,6 +143,14 @@ describe.runIf(process.platform === 'linux')('the hash of a server’s weights',
     expect((await running([])).contents).not.toBe(await contents([]));
   });
 
+  it('ignores a folder of libraries that the command names', async () => {
+    const { at, write, contents } = await machine();
+    const argv = ['sh', '-c', `LD_LIBRARY_PATH=${at('software')} server -m /data/models/m/weights`];
+    const before = await contents(argv);
+    await write({ 'software/weights': 'two' });
+    expect(await contents(argv)).toBe(before);
+  });
+
   it('ignores another model that was added since the start', async () => {
     const { write, start, contents } = await machine();
     const running = start({}, [], Date.now() + 60_000);

@@ -26,3 +26,10 @@ it('loses no repeated or unnamed column in JSONL', async () => {
 it('does not take the rest of an unquoted text for an unnamed column', async () => {
   await expect(fakeGrid().run({ 't.csv': 'id,text,\n1,x,\n2,so, y,\n' })).rejects.toThrow('line 3 of t.csv has 3 fields');
 });
+
+it.each([
+  [`text${',x'.repeat(300)}\na\n`, 1],
+  [`text${','.repeat(300)}\na${',1'.repeat(300)}\n`, 2],
+])('counts repeated and unnamed columns for the limit: case %#', async (text, line) => {
+  await expect(fakeGrid().run({ 't.csv': text })).rejects.toThrow(`line ${line} of t.csv has 301 columns`);
+});
