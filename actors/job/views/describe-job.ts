@@ -50,7 +50,7 @@ function describeCalls({ run, worker, deployment }: JobSpec): JobDescription['ca
 
 /** Without those that a client has added for itself. One of them has the variables of its user's shell. */
 function shownVariables(env: JobSpec['env'] = {}, isPython: boolean): JobSpec['env'] {
-  const own = [CAPTURE_VARIABLE, CLIENT_PATHS_VARIABLE, ...(isPython ? ['PYTHONPATH', 'GRID_CLIENT_PYTHON', 'DETACHED_UNSENT'] : [])];
+  const own = [CAPTURE_VARIABLE, CLIENT_PATHS_VARIABLE, ...(isPython ? ['PYTHONPATH', 'GRID_CLIENT_PYTHON'] : [])];
   const shown = Object.entries(env).filter(([name]) => !own.includes(name));
   return shown.length === 0 ? undefined : Object.fromEntries(shown);
 }

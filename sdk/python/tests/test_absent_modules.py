@@ -214,6 +214,8 @@ def test_a_packages_command_with_its_own_path_has_the_sent_packages() -> None:
     with corpgrid.Executor(2, env={"PATH": f"{os.path.dirname(sys.executable)}:{os.defpath}"}, outputs=[]) as executor:
         assert b"1 passed" in executor.submit(start).result()
         assert b"1 passed" in executor.submit(start, "python").result()
+        line = f"PYTHONPATH=src {os.path.dirname(sys.executable)}/pytest -q -p no:cacheprovider"
+        assert "1 passed" in executor.submit(subprocess.getoutput, line).result()
 
 
 def test_a_command_of_another_python_or_with_options_is_not_redirected(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -257,6 +259,16 @@ def test_a_command_with_the_programs_python_starts_that_of_the_worker(monkeypatc
         assert executor.submit(os.system, "true && '/client/bin/python' -c 'import library'").result() == 0
         assert executor.submit(subprocess.getoutput, "echo /client/bin/python2").result() == "/client/bin/python2"
         assert executor.submit(subprocess.getoutput, "echo '#!/client/bin/python'").result() == "#!/client/bin/python"
+        for line in (
+            "A=1 timeout 9 {} -c 'import library'",
+            "P={}; $P -c 'import library'",
+            "sh -c \"{} -c 'import library'\"",
+            'test "$({} -c "print(1)")" = 1',
+        ):
+            assert executor.submit(os.system, line.format("/client/bin/python")).result() == 0, line
+        for text in ("/client/bin/python", "'made by /client/bin/python -m tool'", "--python=/client/bin/python"):
+            assert executor.submit(subprocess.getoutput, f"true; echo {text}").result() == text.strip("'")
+            assert executor.submit(subprocess.check_output, ["echo", text], text=True).result() == f"{text}\n"
 
 
 def test_a_pool_in_a_call_can_map_os_system() -> None:

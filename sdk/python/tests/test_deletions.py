@@ -11,6 +11,7 @@ import subprocess
 import sys
 import tempfile
 import threading
+import zlib
 from collections.abc import Callable, Iterator
 from pathlib import Path
 from types import SimpleNamespace
@@ -19,15 +20,18 @@ from unittest.mock import Mock
 
 import cloudpickle
 import pytest
-from local_grid import LocalGrid
+from local_grid import LocalGrid, files_in
 from test_worker_files import run, write
 from test_worker_state import run as run_script
 
 import corpgrid
+from corpgrid._files.inputs import Inputs
 from corpgrid._files.outputs import Outputs
+from corpgrid._files.unsent import Unsent, describe
 from corpgrid._open_job import OpenJob
 from corpgrid._worker.encode import encode
 from corpgrid._worker.files.originals import Originals
+from corpgrid._worker.scan import scan
 
 pytestmark = pytest.mark.timeout(120)
 CLEANERS = {
@@ -225,10 +229,9 @@ def test_removed_scratch_files_and_older_caches_block_no_deletion(home: dict[str
     assert contents() == {"b": "result"}
 
 
-def test_a_cache_blocks_no_update_of_an_output(home: dict[str, str]) -> None:
+def test_a_cache_of_joblib_blocks_no_update_of_an_output(home: dict[str, str]) -> None:
     def count() -> None:
-        Path("a").write_text(text := str(int(Path("a").read_text()) + 1))
-        Path(tempfile.mkdtemp(), "cached").write_text(f"<{text}>")
+        Path("a").write_text(__import__("joblib").Memory("cache", verbose=0).cache(str)(int(Path("a").read_text()) + 1))
 
     return_file("a", "0")
     with corpgrid.Executor(1, env=home) as executor:
@@ -360,8 +363,8 @@ def test_allowed_background_work_blocks_no_deletion() -> None:
 def test_a_temporary_file_that_vanishes_after_the_scan_fails_no_call() -> None:
     def delete() -> None:
         deletions = sys.modules["corpgrid._worker.files.deletions"].Deletions
-        scan = deletions.scan
-        deletions.scan = lambda self: (scan(self), temporary.unlink())[0]
+        whole = deletions.scan
+        deletions.scan = lambda self: (whole(self), temporary.unlink())[0]
         (temporary := Path(tempfile.mkdtemp(), "part")).write_text("text")
         os.remove("a")
 
@@ -610,7 +613,7 @@ def test_a_log_that_the_only_worker_keeps_open_survives_a_refused_call(is_delive
         executor.submit(log, "c").result()
         executor.submit(log, "d").result()
         assert executor.submit(os.listdir, "logs").result() == ["all"]
-    assert contents() == {"logs/all": "abcd" if is_delivered_first else "bcd"}
+    assert contents() == {"logs/all": "acd" if is_delivered_first else "cd"}
 
 
 def test_a_failed_write_restores_the_file_that_has_become_a_folder(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -623,11 +626,11 @@ def test_a_failed_write_restores_the_file_that_has_become_a_folder(monkeypatch: 
 def test_a_file_of_the_top_that_cannot_be_removed_fails_no_call(monkeypatch: pytest.MonkeyPatch) -> None:
     """As on Windows, while it is open."""
     write({"log": "sent"})
-    originals = Originals({os.path.abspath("log")})
+    originals = Originals(dict(scan(os.path.abspath("log"))))
     originals.note("open", ("log",))
     write({"log": "of the top"})
     monkeypatch.setattr(os, "remove", Mock(side_effect=PermissionError))
-    originals.restore()
+    originals.restore({})
     assert contents() == {"log": "of the top"}
 
 
@@ -640,11 +643,24 @@ def test_a_detached_map_stores_no_secret_or_ignored_name(
     if is_home:
         monkeypatch.setenv("HOME", os.getcwd())
     collect = detach(lambda pattern: glob.glob(pattern), ["other", "credentials.json", "*.csv"])
-    stored = str([job["spec"] for job in grid._jobs.values()])
+    specs = [job["spec"] for job in grid._jobs.values()]
+    stored = str([specs, zlib.decompress(files_in(grid._objects[specs[-1]["bundles"][-1]["object"]["sha256"]])[".corpgrid-unsent"])])
     assert ("credentials" in stored, "salaries" in stored, "notes.txt" in stored) == (False, False, not is_home)
     monkeypatch.chdir(tmp_path_factory.mktemp("elsewhere"))
     correct, *missed = collect()
     assert (correct, *map(type, missed)) == ([], corpgrid.NotReproducibleError, corpgrid.NotReproducibleError)
+
+
+@pytest.mark.parametrize("name", [".rate", ".settings/rate", f"many/{399:0100}", "many/none", ".none"])
+def test_collecting_in_another_folder_finds_a_miss_among_many_or_hidden_names(
+    detach: Callable[..., Any], monkeypatch: pytest.MonkeyPatch, tmp_path_factory: pytest.TempPathFactory, name: str
+) -> None:
+    write(dict.fromkeys(many := [f"many/{number:0100}" for number in range(400)], "") | {".rate": "", ".settings/rate": ""})
+    listing = Unsent(describe(Inputs(Path.cwd(), (), None).origin._replace(sent={Path("many").absolute()}), ""), Path("elsewhere"))
+    assert [found for each in many for found in listing.of_search(each)] == many
+    collect = detach(os.path.exists, [name])
+    monkeypatch.chdir(tmp_path_factory.mktemp("elsewhere"))
+    assert type(collect()[0]) is (bool if "none" in name else corpgrid.NotReproducibleError)
 
 
 def test_a_listing_that_is_collected_in_another_folder_does_not_miss_a_cache(

@@ -1,21 +1,26 @@
 """A `map` that needs no client while it runs: all its calls are stored in a job at once, and the job is closed.
 
-The job has the map's name. Its variable `_MARK` says how the calls are divided among the shards, and identifies them.
+The job has the map's name. Its variable `_MARK` says how the calls are divided among the shards, and identifies them. Its last word
+names the bundle with the list of the unsent files.
 """
 
+import functools
 import hashlib
 import json
 import math
+import os
+import sys
 from collections.abc import Callable, Iterator, Mapping
 from typing import Any
-from urllib.parse import quote, unquote
+from urllib.parse import quote
 
 from ._batches import Call, shard_of
 from ._connection import Connection
 from ._console import Console, printable
 from ._decode import malformed
-from ._errors import ConflictError, GridError, NotFoundError, NotReproducibleError, ResultError
+from ._errors import ConflictError, ForbiddenError, GridError, NotFoundError, NotReproducibleError, ResultError
 from ._failures import Failure
+from ._file_set import upload_file_set
 from ._files import unsent
 from ._files.missed import MissedFiles, with_cause
 from ._files.outputs import Outputs
@@ -26,7 +31,6 @@ from ._outcomes import ONE_WORKER_FIX, Record, ending_of, read_records, show_pri
 from ._worker.messages import PYTHON_VARIABLE, Outcome, Turn
 
 _MARK = "DETACHED_CALLS"
-_UNSENT = "DETACHED_UNSENT"
 _FORMAT = 1
 """Of the outputs, which a later release may have to read."""
 _MAX_SHARDS = 10_000
@@ -67,7 +71,7 @@ def start(connection: Connection, spec: Mapping[str, Any], name: str, calls: lis
         earlier, stored, is_own = found
         state = earlier["state"]
         is_usable = is_own and earlier["open"]["closed"] and state != "cancelled" and (state != "failed" or earlier["votes"] > 0)
-        if is_usable and stored["env"][_MARK] == mark:
+        if is_usable and stored["env"][_MARK].split()[:4] == mark.split():
             return
         if is_usable:
             fix = f"Get their results with Executor().collect({name!r}). To run these calls, choose another name, or first use "
@@ -75,8 +79,10 @@ def start(connection: Connection, spec: Mapping[str, Any], name: str, calls: lis
             raise ConflictError("CONFLICT", f"Other calls are already detached as {name!r}.", path="detach", fix=fix)
     job = OpenJob(connection, lambda _: None)
     try:
-        env = {**spec.get("env", {}), _MARK: mark, _UNSENT: unsent.describe(origin)}
-        job.submit({"maxFailures": _ATTEMPTS, **spec, "name": name, "env": env})
+        script = getattr(sys.modules.get("__main__"), "__file__", None) or ""
+        listing = upload_file_set(connection, {unsent.FILE: unsent.describe(origin, os.path.abspath(script))})
+        env = {**spec.get("env", {}), _MARK: f"{mark} {listing['sha256']}"}
+        job.submit({"maxFailures": _ATTEMPTS, **spec, "name": name, "env": env, "bundles": [*spec["bundles"], {"object": listing}]})
         for first in range(0, len(shards), _SHARDS_PER_APPEND):
             job.append(first, shards[first : first + _SHARDS_PER_APPEND])
         job.detach()
@@ -121,8 +127,17 @@ class Collection:
         self._sent_at = job["submittedAt"] / 1000
         self._outputs = Outputs(connection, options, job["id"], self._sent_at if is_late else math.inf)
         self._missed = MissedFiles(self._job.get, origin, options, collected=self._outputs.collected)
-        self._missed.unsent = {*map(unquote, description["env"].get(_UNSENT, "").split())}
+        if counts[3:]:
+            self._missed.unsent = functools.cache(functools.partial(self._read_unsent, connection, counts[3]))
         self._finished: dict[int, Mapping[str, Any]] = {}
+
+    def _read_unsent(self, connection: Connection, sha256: str) -> unsent.Unsent | None:
+        try:
+            data = connection.retrying(lambda: connection.download(sha256, f"/api/jobs/{self._job.id}/input?sha256={sha256}"))
+        except ForbiddenError:
+            self._missed.lacks_unsent = True
+            return None
+        return unsent.Unsent(data.split(b"\n", 2)[2], self._options.cwd)
 
     def endings(self, check_time: Callable[[], None]) -> Iterator[tuple[Any, BaseException | None]]:
         """The result or the exception of each call, in order. `check_time` is called between the requests."""

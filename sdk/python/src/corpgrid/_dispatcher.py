@@ -213,6 +213,7 @@ class Dispatcher:
         earlier, session.defers = session.spec, False
         if self._earlier:
             self._earlier.note_files(session.has_newer_files())
+        session.save_recent_files()
         session.describe()
         # The session no longer knows which files a single worker has.
         if session.spec != earlier or self._earlier:
@@ -532,6 +533,8 @@ class Dispatcher:
             misses = job.missed.check(result, records, batch[0].sent_at) if records else []
             if job.missed.caches and self._session is not None:
                 self._session.watch_caches(job.missed.caches)
+            if job.missed.leftovers and self._session is not None:
+                self._session.leftovers.watch(job.missed.leftovers)
             if job.missed.needs_new_workers and job is self._job:
                 self._is_outdated = True
             # Each repetition for a file has more files, so they end.

@@ -68,6 +68,8 @@ class NotReproducibleError(GridError):
 
     modules: Sequence[str] = ()
     """Those of the client without which the call has gone on."""
+    changed_files: Sequence[str] = ()
+    """The sent files that the top of the script has changed on a worker that had no copy of them."""
 
 
 class NotReproducibleWarning(UserWarning):

@@ -2,6 +2,7 @@
 
 import dataclasses
 import json
+import os
 import pickle
 import sys
 import threading
@@ -17,6 +18,7 @@ from ._errors import RUN_MAIN_FIX, NotReproducibleError, StartError
 from ._file_set import upload_file_set, upload_times
 from ._files.caches import Caches
 from ._files.inputs import Inputs
+from ._files.leftovers import Leftovers
 from ._files.outputs import Outputs
 from ._files.project import InodeVersion, current_version, is_same_file
 from ._files.record import Origin
@@ -26,8 +28,19 @@ from ._outcomes import ONE_WORKER_FIX
 from ._pickling import Packed, Packer, Reference, globals_of, pickle_whole
 from ._program.changes import Changes
 from ._program.secrets import secret_lines
-from ._program.top import current_top
-from ._worker.messages import CLIENT_PATHS_VARIABLE, INITIALIZER_FILE, SETUP_FILE, TIMES_FILE, Layout, Outcome, Settings, Setup, Update
+from ._program.top import STARTED_AT, current_top
+from ._worker.messages import (
+    CLIENT_PATHS_VARIABLE,
+    INITIALIZER_FILE,
+    SAVED_FILE,
+    SETUP_FILE,
+    TIMES_FILE,
+    Layout,
+    Outcome,
+    Settings,
+    Setup,
+    Update,
+)
 
 
 class Session:
@@ -46,6 +59,10 @@ class Session:
         self.packer = Packer(lambda name, data: upload_file_set(connection, {name: data}, is_named_by_hash=True))
         self.outputs = Outputs(connection, options)
         self._caches = Caches(options.cwd)
+        self.leftovers = Leftovers(options.cwd)
+        self._saved: set[str] = set()
+        """The files that workers copy before they run the top."""
+        self._sent_saved: frozenset[str] = frozenset()
         self.packer.top = top
         self.inputs = Inputs(options.cwd, options.files, options.outputs)
         job = options.job or {}
@@ -111,6 +128,8 @@ class Session:
         self._unplaced = {*self._package_data} - {own[name] for _, names in layout.modules for name in names}
         self.outputs.versions.clear()
         self.outputs.links.clear()
+        self.leftovers.clear()
+        self._sent_saved = frozenset(self._saved)
         self.spec = self._spec_of(layout, files, links)
 
     def _place(self, inputs: Inputs) -> tuple[Layout, dict[str, Path], dict[str, str]]:
@@ -123,7 +142,8 @@ class Session:
         versions = {name: version[0] for name, file in files.items() if (version := self._versions.get(file))}
         if versions:
             listed = pickle.dumps([(name, modified, _private_mode(files[name])) for name, (_, modified, _) in versions.items()], 5)
-            bundles.insert(0, {"object": upload_file_set(self.connection, {TIMES_FILE: listed})})
+            saved = {SAVED_FILE: pickle.dumps(sorted(self._saved), 5)} if self._saved else {}
+            bundles.insert(0, {"object": upload_file_set(self.connection, {TIMES_FILE: listed, **saved})})
         setup = {SETUP_FILE: pickle.dumps(self._setup._replace(layout=layout), 5)}
         setup |= {} if options.initializer is None else {INITIALIZER_FILE: options.initializer}
         bundles.append({"object": upload_file_set(self.connection, setup)})
@@ -140,6 +160,13 @@ class Session:
                 self.detached_origin = self.detached_origin or self.inputs.origin
                 self._describe_files()
             self._is_due_project = False
+
+    def save_recent_files(self) -> None:
+        """No client repeats a detached call. The top has run here too, so it changes no file that is older than this program."""
+        with self._lock:
+            files = self.inputs.find() if self.packer.top else []
+            recent = [each for file in files if file.stat().st_ctime_ns >= STARTED_AT for each in (file, file.resolve())]
+            self._saved.update(os.path.relpath(file, self._options.cwd) for file in recent if file.anchor == self._options.cwd.anchor)
 
     def detached_spec(self) -> dict[str, Any]:
         """A detached map is recognized by its files, so it does not get those of `add_project`."""
@@ -196,8 +223,9 @@ class Session:
             self._versions.update(delivered)
             self.inputs.sent.update(delivered)
             undelivered, self.outputs.undelivered = self.outputs.undelivered, set()
+            touched = [Update(name, is_doubt=not is_removed) for name, is_removed in self.leftovers.take_touched().items()]
             if not self.has_unexamined_files and not undelivered:
-                return [], []
+                return touched, []
             self.has_unexamined_files = False
             new = [*self.inputs.add_new(self._versions), *self.inputs.folders()]
             named = {*self.inputs.named_files(), *self._package_data}
@@ -219,7 +247,8 @@ class Session:
             removed = cleared | (recreated - {self._options.cwd}) | refused
             undone = {path for path in (undelivered | refused) - changed if path in refused or not path.is_dir()}
             changed |= cleared | (undelivered & self._versions.keys())
-            return upload_updates(self.connection, self.inputs, changed, edited, named, removed, undone)
+            updates, contents = upload_updates(self.connection, self.inputs, changed, edited, named, removed, undone)
+            return [*touched, *updates], contents
 
     def watch_caches(self, folders: Iterable[Path]) -> None:
         with self._lock:
@@ -239,7 +268,7 @@ class Session:
         kept = {} if self._options.is_single else dict(self.outputs.versions)
         has_changed = any(current_version(path) != version for path, version in kept.items())
         undelivered, self.outputs.undelivered = self.outputs.undelivered, set()
-        return bool(self._caches.take_cleared() or undelivered or has_changed)
+        return any([self._caches.take_cleared(), undelivered, has_changed, self.leftovers.take_touched()])
 
     def _take_settings(self) -> tuple[Settings, bool]:
         settings, has_edits = self._changes.settings()
@@ -254,6 +283,9 @@ class Session:
             self.defers = False
             return True
         error = error.__cause__ if isinstance(error, StartError) and error.__cause__ else error
+        if outcome == Outcome.TOP_RAISED and type(error) is NotReproducibleError and type(error.changed_files) is list:
+            self._saved.update(map(str, error.changed_files))
+            return not self._sent_saved.issuperset(map(str, error.changed_files))
         if type(error) is NotReproducibleError and self.may_repeat and type(error.modules) is list:
             sendable = {name for name, can_send in self.environment.can_send.items() if can_send and name in error.modules}
             self._wanted |= sendable

@@ -5,6 +5,7 @@ import os
 import re
 import subprocess
 import sys
+import uuid
 from pathlib import Path
 
 import pytest
@@ -97,6 +98,23 @@ def test_the_listing_of_a_subprocess_counts_and_that_of_the_worker_does_not() ->
     assert run("grid.submit(shell, 'ls data').result()", files=["data/shop.db"]) == ("['shop.db', 'shop.db-wal']", [])
     Path("secrets.yaml").touch()
     assert run("grid.submit(importlib.metadata.version, 'packaging').result()", files=["data/shop.db"])[1] == []
+
+
+@pytest.mark.parametrize(("line", "missed"), [("cat plain", "plain"), ("cat .rate", ".rate"), ("ls data", "shop.db"), ("cat none", "")])
+def test_collecting_in_another_folder_hides_no_miss_of_a_subprocess(line: str, missed: str) -> None:
+    for name in ("plain", ".rate"):
+        Path(name).touch()
+    name = uuid.uuid4().hex
+    assert run(f"bool(grid.map(shell, [{line!r}], detach={name!r}))") == ("True", [])
+    os.renames("main.py", "../other/folder/main.py")
+    os.chdir("../other/folder")
+    value, advised = run(f"list(grid.collect({name!r}))")
+    assert any(each.endswith(missed) for each in advised) if missed else value == "[[]]"
+
+
+def test_a_subprocess_that_looks_for_the_programs_python_raises() -> None:
+    line = f"echo {sys.executable} | while read python; do $python -V; done"
+    assert run(f"grid.submit(shell, {line!r}).exception().fix") == ("Read sys.executable inside the call.", [])
 
 
 def test_a_call_has_the_clients_paths() -> None:

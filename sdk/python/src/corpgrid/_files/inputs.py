@@ -13,6 +13,7 @@ from .._program.secrets import has_secret_content, is_secret_file
 from .._worker.messages import Layout
 from .._worker.patterns import is_cache, literal_start
 from .._worker.system import descriptors_of
+from .links import Links
 from .project import Listing, is_of_tool
 from .record import MIRROR, Miss, Origin
 
@@ -48,7 +49,9 @@ class Inputs:
         self._listed: set[Path] = set()
         """The entries that a call has listed, and that cannot be sent."""
         self.names: list[Path] = []
-        """The folders and stand-ins of the last `place`."""
+        """The folders, stand-ins and linked files of the last `place`."""
+        self.links: dict[Path, tuple[str, Path]] = {}
+        """Those of the last `place`."""
         self.sent: set[Path] = set()
         """That of `origin`. It follows the files of a single worker."""
         origin = _origin_of(cwd, cwd, [cwd])
@@ -207,7 +210,11 @@ class Inputs:
         code = {file.parents[path.count("/")] for path, file in own_files.items()}
         main = getattr(sys.modules.get("__main__"), "__file__", None)
         script = Path(os.path.abspath(main)).parent if main else cwd
-        named = list(self._named(False))
+        named, linked = list(self._named(False)), Links(cwd)
+        real = {linked.follow(path) for path in files}
+        for path in (*named, *self._links):
+            linked.follow(path)
+        named += [target for _, target in linked.found.values() if not target.is_relative_to(cwd)]
         folders = [cwd, *([script] if any(path.is_relative_to(script) for path in named) else [])]
         # The top may change to the working directory from there, or from the script's folder.
         earlier = [] if start in (None, cwd) else [each for each in (start, script) if each and each.anchor == cwd.anchor]
@@ -219,7 +226,10 @@ class Inputs:
         searched = [Path(os.path.abspath(each)) for each in sys.path]
         placed = [root for root in dict.fromkeys([*searched, *sorted(code)]) if root == cwd or (root in code and base in root.parents)]
         links = {
-            file.relative_to(root).as_posix(): place_of(file) for root in code - {*placed} for file in files if file.is_relative_to(root)
+            file.relative_to(root).as_posix(): place_of(linked.follow(file))
+            for root in code - {*placed}
+            for file in files
+            if file.is_relative_to(root)
         }
         roots = {path for path in (*folders, *placed, *named) if path != path.parent}
         outermost = [(str(path), place_of(path)) for path in sorted(roots) if roots.isdisjoint(path.parents)]
@@ -227,11 +237,20 @@ class Inputs:
         beside = place_of(script) if script.is_relative_to(base) else _SCRIPT_FOLDER
         made = [*self._folders_for_outputs(named), *filter(Path.is_dir, self._added), *_project_folders(cwd, may_repeat)]
         listed = {*(each for each in (cwd, *(file.parent for file in files)) if each.is_relative_to(cwd)), *made} if translates else set()
-        unsent = {*self._listed, *(each for folder in filter(is_project, listed) for each in _withheld_in(folder))}.difference(files, made)
+        unsent = {*self._listed, *(each for folder in filter(is_project, listed) for each in _withheld_in(folder))}.difference(
+            files, real, made
+        )
         stand_ins = {path: path.stat() for path in sorted(unsent) if path.is_file()}
         made += [*filter(Path.is_dir, unsent), *{path.parent for path in stand_ins}]
-        self.names = sorted({*made, *stand_ins})
-        names = sorted({Path(os.path.relpath(folder, cwd)).as_posix() for folder in made})
+        self.names = sorted({*made, *stand_ins, *real.symmetric_difference(files)})
+        self.links = dict(linked.found)
+
+        def name_of(path: Path) -> str:
+            """The links to other unsent paths count as their targets."""
+            link = next((each for each in (*reversed(path.parents), path) if each in self.links), None)
+            return name_of(self.links[link][1] / path.relative_to(link)) if link else Path(os.path.relpath(path, cwd)).as_posix()
+
+        names = sorted({*map(name_of, made)})
         layout = Layout(place_of(cwd), outermost, translates, f"{beside}/{os.path.basename(main or '-')}", self._outputs, names)
         modules = [
             (Path(os.path.relpath(root, cwd)).as_posix(), [path for path, file in own_files.items() if file == root / path])
@@ -240,19 +259,23 @@ class Inputs:
         layout = layout._replace(
             start=os.path.relpath(earlier[0] if earlier else cwd, cwd).replace(os.sep, "/"), modules=modules, umask=_umask()
         )
-        linked = [(link.relative_to(cwd).as_posix(), os.path.relpath(target, link.parent)) for link, target in self._links.items()]
-        details = [(Path(os.path.relpath(path, cwd)).as_posix(), each.st_size, each.st_mtime_ns) for path, each in stand_ins.items()]
+        found = [(link.relative_to(cwd).as_posix(), text, name_of(target)) for link, (text, target) in self.links.items()]
+        details = [(name_of(path), each.st_size, each.st_mtime_ns) for path, each in stand_ins.items()]
         # The sandbox takes the outermost ones that it has room for.
         steps = {each for root in roots if root.is_dir() for each in (root, *root.parents) if each.is_relative_to(base)}
         mounts = [(place_of(each), str(each)) for each in sorted(steps, key=lambda each: (len(each.parts), each)) if os.name == "posix"]
-        layout = layout._replace(links=sorted(linked), stand_ins=details, mounts=mounts[:32])
-        sent = {*files, *own_files.values(), *made, *self._linked()}
+        layout = layout._replace(links=found, stand_ins=details, mounts=mounts[:32])
+        sent = {*files, *real, *self.links, *own_files.values(), *made, *self._linked()}
         sent |= {each for folder in {path.parent for path in sent} for each in (folder, *folder.parents)}
         origin, self.sent = _origin_of(cwd, base, [*code, base.parent]), sent
         self.origin = origin._replace(
             places=[(f"{_SCRIPT_FOLDER}/", script), *origin.places], sent=sent, translates=translates, stand_ins=stand_ins.keys()
         )
-        return layout, {place_of(file): file for file in files}, {path: target for path, target in links.items() if path not in own_files}
+        return (
+            layout,
+            {place_of(file): file for file in sorted(real)},
+            {path: target for path, target in links.items() if path not in own_files},
+        )
 
     def folders(self) -> list[Path]:
         """Those at and below `files` and `outputs`, as they are now."""

@@ -6,6 +6,7 @@ import itertools
 import json
 import math
 import os
+import posixpath
 import re
 import subprocess
 import sys
@@ -25,7 +26,7 @@ from .._worker.scan import birth_time, digest_of
 from .local_disk import LocalDisk
 from .record import Miss, MissFinder, Origin, named, notes_on
 from .returned import ReturnedFiles
-from .unsent import lacking
+from .unsent import Unsent
 
 _MAX_ADVISED = 8
 _MAX_MATCHES = 1_000_000
@@ -40,13 +41,14 @@ class _Report(NamedTuple):
     strays: Sequence[str] = ()
     discarded: Mapping[str, bytes] = {}
     caches: Sequence[str] = ()
+    leftovers: Sequence[str] = ()
 
 
 def _report_of(record: Record) -> _Report:
     with contextlib.suppress(TypeError, ValueError):
         report = _Report(*decode(record.report)) if record.report else _Report()
         report = report._replace(searches=[Search(*each) for each in report.searches])
-        texts = [*(each.pattern for each in report.searches), *report.strays, *report.discarded, *report.caches]
+        texts = [*(each.pattern for each in report.searches), *report.strays, *report.discarded, *report.caches, *report.leftovers]
         has_counts = all(type(each.matches) in (int, type(None)) for each in report.searches)
         if all(type(text) is str for text in texts) and has_counts and type(report.discarded) is dict:
             return report
@@ -83,10 +85,14 @@ class MissedFiles:
         self._spoiled: dict[object, GridError] = {}
         """By device. A worker that has gone on without a file may have kept a wrong value for its later calls."""
         self._records: tuple[int, Any] | None = None
-        self.unsent: set[str] = set()
+        self.unsent: Callable[[], Unsent | None] = lambda: None
         """Of the folder in which a map was detached."""
+        self.lacks_unsent = False
+        """Whether the caller may not read that list."""
         self.caches: set[Path] = set()
         """Those that the last shard has filled."""
+        self.leftovers: list[str] = []
+        """The other new files of that shard that stay on its worker."""
         self.needs_new_workers = False
         self._has_failed = False
 
@@ -98,6 +104,7 @@ class MissedFiles:
         """For each call of a shard: `REPEAT`, the error that replaces its result, or None."""
         device = result.get("device")
         self.caches.clear()
+        self.leftovers.clear()
         if not any(record.report for record in records):
             return [self._spoiled.get(device)] * len(records)
         try:
@@ -106,15 +113,18 @@ class MissedFiles:
             return [error] * len(records)
         discarded = {self._path_of(name): digest for report in reports for name, digest in report.discarded.items()}
         self.caches.update(self._path_of(name) for report in reports for name in report.caches)
+        self.leftovers += [name for report in reports for name in report.leftovers]
         self._explained.update(discarded)
         self._searched.clear()
         searched, recorded = [[*self._searched_for(report, sent_at)] for report in reports], self._recorded(result, sent_at)
         own = [[miss for miss in misses if not _has_stand_in(miss.path, discarded)] for misses in searched]
         reported = {miss.path for misses in own for miss in misses}
         shared = [miss for miss in recorded if miss.path not in reported]
+        has_lacked_python = any(miss.path == Path(sys.executable) for miss in shared)
         verdicts = []
         for record, report, misses in zip(records, reports, own, strict=True):
             verdict = self._spoiled.get(device) or self._judge([*misses, *(shared if record.report else ())], report, record)
+            verdict = _python_error() if has_lacked_python and record.report else verdict
             if record.outcome == Outcome.TOP_RAISED and type(verdict) is NotReproducibleError and RUN_MAIN_FIX not in str(verdict.fix):
                 verdict = NotReproducibleError(verdict.code, verdict.message, path="files", fix=f"{verdict.fix} {RUN_MAIN_FIX}")
             if verdict is not None and type(verdict) is not OutputError and (record.outcome != Outcome.RAISED or report.discarded):
@@ -141,8 +151,10 @@ class MissedFiles:
         """It looks only in and beside the project and at the hidden files of the home, because the device chose the patterns."""
         cwd = self._options.cwd
         for pattern, count, is_own, has_hidden in report.searches:
-            for name in lacking(self.unsent, cwd, pattern) if self.unsent else ():
-                yield Miss(cwd / name, "relative", self._disk.is_private(cwd / name))
+            if unsent := self.unsent():
+                yield from map(self._miss_of, unsent.of_search(pattern, has_hidden))
+                if (start := literal_start(pattern)) != pattern:
+                    self._searched.add((self._path_of(start), "/" in pattern[len(start) + 1 :]))
             with contextlib.suppress(OSError, ValueError, NotImplementedError):
                 home = Path(os.path.expanduser("~")) if pattern.startswith("~/.") else None
                 if home and is_home_cache(str(home), pattern[2:]):
@@ -194,13 +206,32 @@ class MissedFiles:
         ]
         fields = ("kind", "subject", "detail", "failed")
         observations = [dict(zip(fields, (*each, False), strict=True)) for attempt in attempts for each in attempt["observations"]]
-        return [*self._counted(observations, sent_at)]
+        subjects = {
+            posixpath.join("/work", re.sub(r"^~(?=/)", "/tmp", each["subject"])) for each in observations if each["kind"] == "missing"
+        }
+        if sys.executable in subjects:
+            return [Miss(Path(sys.executable), "absolute", False)]
+        return [*self._counted(observations, sent_at), *self._elsewhere(observations)]
+
+    def _miss_of(self, name: str) -> Miss:
+        return Miss(path := self._path_of(name), "relative", self._disk.is_private(path))
+
+    def _is_searched(self, path: Path) -> bool:
+        return any(path.parent == top or (deep and path.is_relative_to(top)) for top, deep in self._searched)
+
+    def _elsewhere(self, observations: list[Any]) -> Iterator[Miss]:
+        """Of the files that only the folder of a detached map has."""
+        for kind, subject in ((each["kind"], each["subject"]) for each in observations):
+            if kind in ("missing", "listed") and subject and (unsent := self.unsent()):
+                for miss in map(self._miss_of, unsent.of_record(kind, subject)):
+                    if not (self._is_searched(miss.path) if kind == "listed" else miss.path in self._explained):
+                        yield miss
 
     def _counted(self, observations: list[Any], sent_at: float) -> Iterator[Miss]:
         """As for `corpgrid run`, the machine's software and the hidden files of the home do not count."""
         for miss in MissFinder(self._origin).new_misses({"observations": observations}, math.inf) if observations else ():
             path = miss.path
-            is_searched = miss.is_listed and any(path.parent == top or (deep and path.is_relative_to(top)) for top, deep in self._searched)
+            is_searched = miss.is_listed and self._is_searched(path)
             is_setting = miss.how == "system" or (miss.how == "home" and "/." in path.as_posix())
             # A traceback looks for the source files of the functions that have travelled by value.
             is_explained = not miss.is_listed and (path in self._explained or str(path) in source_files)
@@ -219,6 +250,9 @@ class MissedFiles:
         # If a call has created a file that this machine has, its delivery decides.
         if misses := [miss for miss in misses if miss.how not in ("created", "unsure")]:
             return self._error_for(misses, f" {_STAYS} {ONE_WORKER_FIX}" if stays and self._add else "")
+        if self.lacks_unsent and (failed := [each.pattern for each in report.searches if each.matches == 0]):
+            message = f"A call found no {named(failed)} on its worker, and a viewer cannot check whether the map's folder had it."
+            return NotReproducibleError("NOT_SENT", message, fix="Collect the map with the key of a submitter.")
         if strays:
             message = f"A call has changed a path outside the working directory, which cannot arrive here: {named(strays)}."
             fix = 'Write below the working directory, as with TemporaryDirectory(dir="."). Make scratch files with `tempfile` in the call.'
@@ -247,6 +281,11 @@ class MissedFiles:
         if not public:
             fix = 'Such a file may hold secrets. If the call needs one, use Executor(job={"secrets": [...]}).'
         return NotReproducibleError("NOT_SENT", f"A call found no {named(names.values())} on its worker.", path="files", fix=fix)
+
+
+def _python_error() -> GridError:
+    message = f"A subprocess has looked for {sys.executable}, which its worker lacks. Only the name of a command is translated."
+    return NotReproducibleError("NOT_SENT", message, fix="Read sys.executable inside the call.")
 
 
 def _is_older(path: Path, moment: float) -> bool:

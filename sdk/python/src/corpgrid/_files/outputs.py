@@ -107,13 +107,18 @@ class Outputs:
         parts = decode(payload)
         if type(parts) is tuple and len(parts) == 6:  # A stored result of 0.5.0.
             parts = parts[0], *parts[3:5], {}
-        if type(parts) is not tuple or [type(part) for part in parts] != [dict, dict, list, dict]:
+        parts = (*parts, {}) if type(parts) is tuple and len(parts) == 4 else parts
+        if type(parts) is not tuple or [type(part) for part in parts] != [dict, dict, list, dict, dict]:
             raise malformed("its list of files is invalid")
-        files, bases, updated, details = parts
+        files, bases, updated, details, backups = parts
         has_details = all(
             type(each) is tuple and [*map(type, each)] == [int, int] and max(map(abs, each)) < 2**63 for each in details.values()
         )
-        if {*map(type, [*files, *updated, *details])} - {str} or {*map(type, files.values())} - {bytes} or not has_details:
+        if (
+            {*map(type, [*files, *updated, *details, *backups.values()])} - {str}
+            or {*map(type, files.values())} - {bytes}
+            or not has_details
+        ):
             raise malformed("its list of files is invalid")
         updated, device = set(updated), result.get("device")
         renewed = {name for name, (mode, _) in details.items() if name in files and mode > 0 and mode & RENEWED}
@@ -137,6 +142,7 @@ class Outputs:
                         problem = problem if is_open else ("was opened above the guard, and is closed here", "Open it in the call.")
                     elif not name.endswith("/") and not is_free:
                         problem = problem or self._loss(name, data, bases.get(name), name in updated, since, (mode, modified))
+                        problem = problem or self._problem_of_backup(name, data, backups.get(name))
                     elif name.endswith("/") and name in updated:
                         problem = problem or self._problem_of_mode(name[:-1], mode)
                 except (OSError, ValueError, RuntimeError) as error:
@@ -209,6 +215,14 @@ class Outputs:
         if is_other and path.lstat().st_ctime > self._detached_at and path.read_bytes() != data:
             return "was written by another call after the map was detached", "Move that file away, or collect in another folder."
         return None
+
+    def _problem_of_backup(self, name: str, data: bytes, backup: str | None) -> tuple[str, str] | None:
+        """Nothing is lost if the new content starts with the present one."""
+        path = self._cwd / self._stored(name)
+        if backup is None or not path.is_file() or (path.stat().st_size <= len(data) and data.startswith(path.read_bytes())):
+            return None
+        fix = "Let that file arrive, as by adding it to outputs, or remove it in the call. Or move the earlier output away in the program."
+        return f"was replaced, but {backup[:300]} would stay on its worker, and may have the only copy of the earlier content", fix
 
     def _problem_of_deletion(self, name: str, deleted: Set[Path], base: object, since: float) -> tuple[str, str] | None:
         """A call may delete what it may replace, and a folder that is then empty."""

@@ -1,6 +1,7 @@
 """Keeps the files of a single worker equal to the client's, so that a changed file does not cost that worker its state."""
 
 import os
+import stat
 from collections.abc import Set
 from pathlib import Path
 
@@ -10,6 +11,7 @@ from .._pickling import Reference
 from .._program.secrets import has_secret_content
 from .._worker.messages import Update
 from .inputs import MAX_STAND_IN_BYTES, Inputs
+from .links import Links
 
 
 def _may_send(inputs: Inputs, file: Path, size: int) -> bool:
@@ -23,8 +25,13 @@ def upload_updates(
     """A file that is not `named` may become a stand-in. The worker first loses the `removed` paths."""
     updates = [Update(Path(os.path.relpath(path, inputs.origin.project)).as_posix(), is_undo=path in undone) for path in sorted(removed)]
     contents: dict[str, Path] = {}
-    for path in sorted(changed):
-        name = Path(os.path.relpath(path, inputs.origin.project)).as_posix()
+    project, links, targets = inputs.origin.project, Links(inputs.origin.project), {target for _, target in inputs.links.values()}
+    # The worker has no place for a new target outside the project, so such a link becomes a copy.
+    real = {path: links.follow(path) if path.exists() else path for path in changed}
+    real = {path: each if project in each.parents or targets & {each, *each.parents} else path for path, each in real.items()}
+    named, edited, undone = ({*paths, *(real[path] for path in paths & real.keys())} for paths in (named, edited, undone))
+    for path in sorted({*real.values()}):
+        name = Path(os.path.relpath(path, project)).as_posix()
         if not path.exists():
             updates.append(Update(name, is_undo=path in undone))
             continue
@@ -39,4 +46,8 @@ def upload_updates(
             inputs.sent.update(path.parents, [path])
         else:
             inputs.sent.discard(path)
+    for link, (text, target) in links.found.items():
+        if link not in real.values() and (link in changed or inputs.links.get(link) != (text, target)):
+            inputs.links[link] = text, target
+            updates.append(Update(link.relative_to(project).as_posix(), stat.S_IFLNK, link=(text, os.path.relpath(target, project))))
     return updates, [upload_file_set(connection, contents)] if contents else []

@@ -8,6 +8,7 @@ import os
 import re
 import sys
 import threading
+import time
 import types
 import warnings
 from collections.abc import Callable, Iterator
@@ -25,6 +26,8 @@ from .secrets import is_secret_source
 
 INHERITED = dict(os.environ)
 """At `import corpgrid`. A variable that the program sets later does not describe this machine, whatever its name is."""
+STARTED_AT = time.time_ns() - 2 * 10**9
+"""Likewise. The clock of file times is coarser."""
 _top: "Top | None" = None
 _take_late: Callable[[], None] | None = None
 """For a guard that could not be observed."""

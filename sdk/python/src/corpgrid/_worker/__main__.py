@@ -15,10 +15,11 @@ from . import background, script, script_state
 from .absent import AbsentModules
 from .calls import Runner, Shard
 from .files.folder import WorkFolder
-from .messages import CALLS_VARIABLE, INITIALIZER_FILE, PYTHON_VARIABLE, RESTART_ITEM, SETUP_FILE, TIMES_FILE, Outcome, Setup
+from .messages import CALLS_VARIABLE, INITIALIZER_FILE, PYTHON_VARIABLE, RESTART_ITEM, SAVED_FILE, SETUP_FILE, TIMES_FILE, Outcome, Setup
 from .output import Output
-from .own_python import redirect_python, use_own_python
+from .own_python import use_own_python
 from .processes import WORKER_VARIABLE
+from .redirection import redirect_commands
 from .restart import Processes
 from .times import set_times
 
@@ -52,15 +53,16 @@ def main(result_limit: str, results: str) -> None:
     if Path(TIMES_FILE).exists():
         set_times(pickle.loads(Path(TIMES_FILE).read_bytes()))
     processes, top = Processes(), os.getcwd()
-    folder = WorkFolder(setup.layout)
+    folder = WorkFolder(setup.layout, pickle.loads(Path(SAVED_FILE).read_bytes()) if Path(SAVED_FILE).exists() else ())
     script.install(setup.top, folder.script)
     background.watch(setup.allows_background)
     absent = AbsentModules(dict(setup.absent_modules), top)
+    python = sys.executable
     use_own_python(top, absent.file)
-    if python := os.environ.pop(PYTHON_VARIABLE, ""):
-        redirect_python(python)
+    redirect_commands(os.environ.pop(PYTHON_VARIABLE, ""), python)
     absent.install()
     handover = processes.fork(output)
+    folder.forget_subprocesses()
     # The sandbox recognizes the listing of an import only if this process has made the folder's finder.
     for name in (top, os.getcwd()):
         sys.path_importer_cache.pop(name, None)

@@ -164,8 +164,8 @@ class Runner:
             is_last = item + 1 == len(shard.calls) or (not shard.is_whole and (now - begin > BATCH_SECONDS or size > BATCH_BYTES))
             # Compiled code may have written a file. With many files and short calls, only the last call of a batch looks for it.
             is_hurried = not (is_last or background.has_started or self._scan_seconds < max(0.002, now - last))
-            scans = is_last or bool(self._folder.written) or background.has_started or (has_waited and not is_hurried)
-            self._finish(shard, outcome, payload, now - last, scans, has_waited, is_hurried and shard.turn is not None)
+            scans = is_last or self._folder.needs_scan or (has_waited and not is_hurried)
+            self._finish(shard, outcome, payload, now - last, scans, has_waited, is_hurried)
             shard.finished, last = item + 1, time.perf_counter()
             if is_last or (not shard.is_whole and len(shard.records) > BATCH_BYTES):
                 break

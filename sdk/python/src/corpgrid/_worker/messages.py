@@ -63,7 +63,7 @@ RECORD = struct.Struct("<BfI")
 
 CONTINUED = stat.S_IFIFO
 RENEWED = 1 << 20
-"""A bit of an output's mode: the call has put a new file in place of a sent one, which may be a link on the client."""
+"""A bit of an output's mode: the call has put a new file in place of a link."""
 DELETED = stat.S_IFSOCK
 
 BATCH_BYTES = 4 * 2**20
@@ -74,6 +74,11 @@ SETUP_FILE = ".corpgrid-setup"
 """The pickled `Setup`."""
 TIMES_FILE = ".corpgrid-times"
 """The pickled arguments of `set_times`. It is the first bundle of a job that has `fileTimes`."""
+SAVED_FILE = ".corpgrid-saved"
+"""In the same bundle: the pickled names of the files to copy before the top runs, because it may change them unnoticed."""
+HOME_START = "~/"
+TEMPORARY_START = "~tmp/"
+"""Of the names of the files that calls leave in these folders of a worker."""
 CALLS_VARIABLE = "GRID_CALLS_PER_WORKER"
 """The executor's `max_tasks_per_child`."""
 PYTHON_VARIABLE = "GRID_CLIENT_PYTHON"
@@ -112,7 +117,11 @@ class Update(NamedTuple):
     is_in_place: bool = False
     """The program has edited the file instead of replacing it, so a call that holds it open sees the change."""
     is_undo: bool = False
-    """It only reverts a refused call, so an open file stays. Otherwise later writes to it would be lost."""
+    """It only reverts a refused call, so an open file must not be replaced. Otherwise later writes to it would be lost."""
+    link: tuple[str, str] | None = None
+    """As in `Layout.links`."""
+    is_doubt: bool = False
+    """The program has only looked for this path of the worker, so nothing shows whether it would have removed it."""
 
 
 class Turn(NamedTuple):
@@ -200,8 +209,8 @@ class Layout(NamedTuple):
     modules: Sequence[tuple[str, Sequence[str]]] = ()
     """The folders from which the program imports, each with the modules and their data that belong into it."""
     umask: int = 0o022
-    links: Sequence[tuple[str, str]] = ()
-    """To folders of the project, with their targets."""
+    links: Sequence[tuple[str, str, str]] = ()
+    """Each with its text, and the name of the file or folder to which it leads in the end."""
     mounts: Sequence[tuple[str, str]] = ()
     """Places, each with the client's path at which the sandbox may also show it."""
     stand_ins: Sequence[tuple[str, int, int]] = ()
@@ -267,7 +276,8 @@ class Outcome(enum.IntEnum):
     """It belongs to the preceding call. The payload encodes its outputs by name, their earlier hashes, the names of those that
     were appended to, read first, or are folders with a new mode, and their modes and times, with zero for an ordinary one.
     The name of a folder ends with a slash. The content of a link is its target. With the mode `CONTINUED`, it is what the call has
-    added to a file that the top has opened. With `DELETED`, the call has removed or renamed the file or folder."""
+    added to a file that the top has opened. With `DELETED`, the call has removed or renamed the file or folder. Last come the
+    replaced files whose earlier content may be in a file that stays on the worker, each with the name of that file."""
     NEEDS_PACKAGES = 9
     """The worker has imported a `STUB`, so the call must run in an environment with all packages."""
     REMARKS = 10
@@ -277,8 +287,8 @@ class Outcome(enum.IntEnum):
     TOP_RAISED = 12
     REPORT = 13
     """It follows a call that may have used files. The payload encodes each `Search`, its changes that cannot be returned, the
-    files that imports or the top of the script have written, each with its hash if they first checked for it, and the folders of the
-    functions whose results `joblib.Memory` has stored."""
+    files that imports or the top of the script have written, each with its hash if they first checked for it, the folders of the
+    functions whose results `joblib.Memory` has stored, and the other new files that stay on the worker."""
     PRINTED = 14
     """The payload encodes what the preceding call has printed beyond the size of the log, as pairs of a descriptor and bytes."""
     REPLACED = 15

@@ -1,17 +1,14 @@
 """Gives the Pythons that calls start the sent packages and the check of imports, whatever their variables and options."""
 
 import contextlib
-import functools
 import os
 import re
 import shlex
 import shutil
 import site
-import subprocess
 import sys
 from collections.abc import Iterator
 from pathlib import Path
-from typing import Any
 
 from .messages import COMMANDS
 from .scan import exists_unrecorded, scan
@@ -44,24 +41,6 @@ def _python_commands(python: Path) -> Iterator[Path]:
             match = start.match(opened.read(1024))
             if match and python.with_name(match[1].decode()).samefile(python) and shutil.which(file.name) == str(file):
                 yield file
-
-
-def redirect_python(client: str) -> None:
-    """A command that the program has built with its own `sys.executable` starts that of the worker."""
-    pattern = re.compile(rf"(?<![^\s'\"`;&|(=]){re.escape(client)}(?![\w./-])")
-    execute, system = vars(subprocess.Popen)["_execute_child"], os.system
-
-    def redirected(command: Any) -> Any:
-        if isinstance(command, list | tuple):
-            return [*map(redirected, command)]
-        return pattern.sub(lambda _: sys.executable, os.fsdecode(command)) if isinstance(command, str | os.PathLike) else command
-
-    def execute_child(process: Any, command: Any, executable: Any, *rest: Any) -> Any:
-        return execute(process, redirected(command), redirected(executable), *rest)
-
-    subprocess.Popen._execute_child = execute_child  # type: ignore[attr-defined]
-    os.system = functools.wraps(system)(lambda command: system(redirected(command)))
-    os.system.__module__ = "os"  # A pickle names the function by its module.
 
 
 def use_own_python(top: str, notes: str) -> None:

@@ -72,11 +72,6 @@ def birth_time(path: str | os.PathLike[str]) -> int:
     return int(seconds * 10**9 + nanoseconds)
 
 
-def identity_of(path: str) -> tuple[int, int]:
-    """Linux gives a new file the inode of a removed one."""
-    return os.lstat(path).st_ino, birth_time(path)
-
-
 def exists_unrecorded(path: str) -> bool:
     return _statx(_AT_FDCWD, os.fsencode(path), _AT_EMPTY_PATH, 0, _buffer) == 0 if _statx else os.access(path, os.F_OK)
 

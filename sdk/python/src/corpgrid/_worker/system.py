@@ -81,6 +81,23 @@ def descriptors_of(files: Collection[str], only_writing: bool = False) -> dict[s
     return found
 
 
+def writers_of(file: str) -> list[int] | None:
+    """The descriptors with which this process writes to the file. None if one also reads, as that of a database does."""
+    found = []
+    if sys.platform == "win32":
+        return None
+    import fcntl
+
+    for descriptor in map(int, os.listdir("/dev/fd")):
+        with contextlib.suppress(OSError):
+            if os.path.samestat(os.fstat(descriptor), os.lstat(file)):
+                access = fcntl.fcntl(descriptor, fcntl.F_GETFL) & os.O_ACCMODE
+                if access == os.O_RDWR:
+                    return None
+                found += [descriptor] * (access == os.O_WRONLY)
+    return found
+
+
 def make_stand_in(path: str, size: int, modified: int) -> None:
     """A file that cannot be read. The sandbox records an attempt by this mode (agent/sandbox/calls/record.pl)."""
     with open(path, "xb") as file:

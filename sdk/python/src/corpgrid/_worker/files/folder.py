@@ -16,22 +16,21 @@ import weakref
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import Any
 
-from ..._errors import OutputError
+from ..._errors import NotReproducibleError, OutputError
 from .. import background, paths
 from ..encode import OversizeError
 from ..messages import CONTINUED, DELETED, RENEWED, Layout, Search, Update
 from ..patterns import literal_start, matches
-from ..scan import FOLDER, Version, digest_of, exists_unrecorded, identity_of, mode_of, mount_points, scan, stamp_of
-from ..system import STAND_IN_MODE, descriptors_of, make_stand_in, remove_unless_open
+from ..scan import FOLDER, Version, digest_of, exists_unrecorded, mode_of, mount_points, scan, stamp_of
+from ..system import STAND_IN_MODE, descriptors_of, make_stand_in, remove_unless_open, writers_of
 from ..withheld import is_own_caller
 from .deletions import Deletions
+from .links import make_link
 from .originals import CHANGED_PATHS, Originals
 from .places import Places
 from .searches import STANDARD, Searches
 
 _MAX_STRAYS = 20
-_MAX_KEPT_LOGS = 100
-"""Each one slows the scans of all later calls."""
 _WRITES = os.O_WRONLY | os.O_RDWR
 _NEW_PATHS = {"os.mkdir": 0, "os.rename": 1, "os.link": 1, "os.symlink": 1}
 """Audit events, each with the place of the path that it creates among its arguments."""
@@ -66,7 +65,8 @@ def _import_own_modules(modules: Sequence[str], folder: str) -> None:
 
 
 class WorkFolder:
-    def __init__(self, layout: Layout) -> None:
+    def __init__(self, layout: Layout, saved: Sequence[str] = ()) -> None:
+        """`saved` are the names of the files to copy before the top runs."""
         self._top = os.getcwd()
         for place, target in layout.mounts:
             with contextlib.suppress(OSError):
@@ -82,9 +82,11 @@ class WorkFolder:
         """The clock of file times is coarser."""
         for folder in ("", layout.start, os.path.dirname(self.script), *layout.folders):
             os.makedirs(os.path.normpath(os.path.join(self._cwd, folder)), exist_ok=True)
-        for name, target in layout.links:
-            with contextlib.suppress(OSError):  # A call that needs it then misses its files.
-                os.symlink(target, os.path.join(self._cwd, name), target_is_directory=True)
+        paths.roots[:] = [(client, os.path.normpath(os.path.join(self._top, place))) for client, place in layout.roots]
+        self._places = Places(self._top, self._cwd, self.patterns)
+        self._saved = [*map(self._places.path_of, saved)]
+        for name, *link in layout.links:
+            self._link(self._places.path_of(name), *link)
         for folder, modules in reversed(layout.modules):
             _import_own_modules(modules, os.path.normpath(os.path.join(self._cwd, folder)))
         self._stand_ins: dict[str, Version] = {}
@@ -92,9 +94,7 @@ class WorkFolder:
             with contextlib.suppress(FileExistsError):
                 make_stand_in(path := os.path.normpath(os.path.join(self._cwd, name)), *details)
                 self._stand_ins.update(scan(path))
-        paths.roots[:] = [(client, os.path.normpath(os.path.join(self._top, place))) for client, place in layout.roots]
         paths.translates = layout.translates
-        self._places = Places(self._top, self._cwd)
         self.searches = Searches(self._places, self._stand_ins)
         self.deletions = Deletions(self._places)
         self._keeps_content: dict[str, bool] = {}
@@ -102,8 +102,6 @@ class WorkFolder:
         self.written: set[str] = set()
         """The paths that Python code has opened for writing since the last scan."""
         self._appended: set[str] = set()
-        self._identities: dict[str, tuple[int, int]] = {}
-        """Of the sent files that may be links on the client, to tell a replacement from a write."""
         self._exclusive: list[str] = []
         """The folders that it has made with a call that fails if they exist."""
         self._private: set[str] = set()
@@ -113,6 +111,12 @@ class WorkFolder:
         self._strays: list[str] = []
         self._discarded: dict[str, bytes] = {}
         self._caches: set[str] = set()
+        self._left: list[str] = []
+        """The new files that stay here."""
+        self._doubt: str | None = None
+        """A file that the call has read, although the program has looked for it in vain."""
+        self._has_subprocess = False
+        """Whether a call or the initializer has started one since the last scan."""
         self._has_removed = False
         """Whether Python code has removed or renamed a sent path since the last whole scan."""
         self._is_updating = self._is_loading = False
@@ -122,15 +126,20 @@ class WorkFolder:
         self._before_import: dict[str, Version] | None = None
         """All files, from the first write or subprocess of an import until the program goes on."""
         self._known = self._scan_all()
+        self.deletions.shared.update(self._known)
         self.discard_writes()
         sys.addaudithook(self._note_open)
+
+    def _link(self, path: str, text: str, target: str) -> None:
+        make_link(path, text, os.path.normpath(os.path.join(self._cwd, target)))
+        self._places.links[path] = paths.visible(os.path.realpath(path))
 
     def discard_writes(self, is_of_top: bool = False) -> None:
         """At the start of a process, and after the top of the script: the client has its own version of what that has written."""
         os.chdir(self._cwd)
         self._flush()
         self._end_import()
-        self.deletions.may_be_of_startup = background.is_awaited()
+        self.deletions.may_be_of_startup = self.deletions.top_runs_on = background.is_awaited()
         before, self._known = self._known, self._scan_all()
         self._discard(changed := [path for path, version in self._known.items() if before.get(path) != version])
         for path in changed if is_of_top else ():
@@ -147,15 +156,18 @@ class WorkFolder:
         """Of the sent folders, and zero for one whose mode the call has set."""
         with self._updating():
             for path in self._sent.intersection(os.path.normpath(f"{self._cwd}/{name}") for name in self.patterns or ()):
-                with contextlib.suppress(OSError):  # An overlay may give a file a new identity at its first change.
-                    os.chmod(path, stat.S_IMODE(os.stat(path).st_mode))
                 self._note_content(path)
         self._keeps_content.clear()
         self.written.clear()
 
+    def forget_subprocesses(self) -> None:
+        """In a new process, whose own fork is none of the program."""
+        self._has_subprocess = False
+
     def _note_content(self, path: str) -> None:
-        self.deletions.digests[self._places.name_of(path)] = digest_of(path)
-        self._identities[path] = identity_of(path)
+        if os.path.isfile(path):
+            self.deletions.digests[self._places.name_of(path)] = digest_of(path)
+        self.deletions.read.pop(path, None)
 
     def _folders_of(self, found: Iterable[str]) -> set[str]:
         """Those above these paths and below the working directory."""
@@ -168,15 +180,24 @@ class WorkFolder:
     @contextlib.contextmanager
     def running_top(self) -> Iterator[None]:
         self._is_loading = True
-        self._originals = originals = Originals(self._sent)
+        with self._updating():
+            originals = Originals({path: self._known[path] for path in self._known.keys() & self.deletions.shared})
+            originals.save(self._saved)
+        self._originals = originals
         try:
             yield
         finally:
             self._originals = None
             with self._updating():
-                originals.restore()
+                lost = originals.restore(self._scan_all())
             self.discard_writes(is_of_top=True)
             self._is_loading = False
+        if lost:
+            names = [*map(self._places.own_name_of, lost)]
+            message = f"A subprocess or compiled code of the top has changed the sent file {names[0]}."
+            error = NotReproducibleError("NOT_SENT", message, fix="Move that code below the guard.")
+            error.changed_files = names
+            raise error
 
     @contextlib.contextmanager
     def loading(self) -> Iterator[None]:
@@ -225,6 +246,7 @@ class WorkFolder:
         self._end_import()
         self.deletions.may_be_of_startup |= background.is_awaited() or bool(self._gone())
         self._sent.update(now := self._scan_all())
+        self.deletions.read.clear()
         self._known.update({path: version for path, version in now.items() if not path.startswith(os.path.join(self._cwd, ""))})
 
     @contextlib.contextmanager
@@ -238,12 +260,16 @@ class WorkFolder:
     def update(self, updates: Sequence[Update], files: Mapping[str, str]) -> None:
         """Makes the changes of the client's program. They are neither outputs nor searches of a call."""
         self._is_updating = True
-        for name, mode, size, modified, content, is_in_place, is_undo in updates:
-            if (path := os.path.normpath(os.path.join(self._cwd, name))) in self._continued and content is None:
+        for name, mode, size, modified, content, is_in_place, is_undo, link, is_doubt in updates:
+            if (path := self._places.path_of(name)) in self._continued and content is None:
                 continue
-            undone = {each for each, _ in scan(path) if not each.endswith(os.sep)} if is_undo else set()
-            if undone != remove_unless_open(undone - background.held_open(undone)):
+            if is_doubt:
+                self._question(path)
                 continue
+            if is_undo and (opened := self._undo(path, files[content] if content else None)):
+                if content is None or opened & self.deletions.refused:
+                    continue
+                is_in_place = True
             if is_in_place and content is None and descriptors_of([path]):  # Calls would go on with the old content.
                 self.searches.note_missing(path)
             stays = is_in_place and content and os.path.isfile(path) and os.access(path, os.R_OK | os.W_OK) and not os.path.islink(path)
@@ -256,7 +282,14 @@ class WorkFolder:
                 self._continued.pop(path, None)
             self._forget(path, name)
             self._stand_ins.pop(path, None)
-            if not mode:
+            for each in [each for each in self.deletions.left if f"{each}{os.sep}".startswith(path + os.sep)]:
+                del self.deletions.left[each]
+                self._known.pop(each, None)
+                self.deletions.doubted.discard(each)
+            if link:
+                self._link(path, *link)
+                self._note_content(path)
+            elif not mode:
                 if exists_unrecorded(os.path.dirname(path)):
                     self._known[os.path.join(os.path.dirname(path), "")] = FOLDER
                 continue
@@ -268,7 +301,7 @@ class WorkFolder:
                 self._note_content(path)
                 for descriptor in descriptors_of({path} & self._continued.keys(), only_writing=True).values():
                     self._continued[path] = os.lseek(descriptor, 0, os.SEEK_END)
-            elif not stat.S_ISDIR(mode):
+            elif not stat.S_ISDIR(mode) and not link:
                 make_stand_in(path, size, modified)
                 self._stand_ins.update(scan(path))
             self._known.update(scan(path))
@@ -276,9 +309,36 @@ class WorkFolder:
             self._keep({path + os.sep if stat.S_ISDIR(mode) else path})
         self._is_updating = False
 
+    def _undo(self, path: str, content: str | None) -> set[str]:
+        """Removes the files at or below the path, and returns the open ones. A log goes on at the end of the client's `content`."""
+        files = {each for each, _ in scan(path) if not each.endswith(os.sep)}
+        held = background.held_open(files)
+        self.deletions.refused -= files
+        for file in (opened := files - remove_unless_open(files - held)):
+            if file in held or (writers := writers_of(file)) is None:
+                self.deletions.refused.add(file)
+                continue
+            os.truncate(file, 0)
+            for descriptor in writers:
+                os.lseek(descriptor, os.path.getsize(content) if content else 0, os.SEEK_SET)
+            self._known.update(scan(file))
+            self.deletions.expendable.update(scan(file))
+            self.deletions.digests.pop(self._places.name_of(file), None)
+        return opened
+
+    def _question(self, path: str) -> None:
+        """The program may have meant to remove it. A tool makes its cache again, but a call that reads another file raises."""
+        files = {each for each, _ in scan(path) if not each.endswith(os.sep)}
+        if all(map(self._places.is_cache, files)) and not descriptors_of(files):
+            self.update([Update(self._places.leftover_name_of(path) or path)], {})
+            self._is_updating = True
+        else:
+            self.deletions.doubted |= files
+
     def _keep(self, files: set[str]) -> None:
         """From now on, they count as sent."""
         self._sent |= files
+        self.deletions.shared |= files
         self._modes.update({folder: mode_of(folder) for folder in self._folders_of(files) - self._modes.keys()})
 
     def _note_open(self, event: str, args: tuple[Any, ...]) -> None:
@@ -306,13 +366,18 @@ class WorkFolder:
                 self._note_write(os.fsdecode(args[_NEW_PATHS.get(event, 0)]), is_new=event in _NEW_PATHS)
                 if event in ("os.rename", "os.link"):
                     self.deletions.targets.add(os.path.abspath(os.fsdecode(args[1])))
+                    self._note_read(os.path.abspath(os.fsdecode(args[0])))
         elif event in background.STARTS:
             background.has_started = True
+            self._has_subprocess |= not (self._is_loading or _is_importing())
             self._note_change()
         elif event == "open":
             with contextlib.suppress(OSError, TypeError):  # A descriptor has no path.
                 given = os.fsdecode(args[0])
-                path = os.path.abspath(given)
+                if (path := os.path.abspath(given)) in self._places.links and os.path.exists(path):
+                    given = path = paths.visible(os.path.realpath(path))
+                if not args[2] & (os.O_WRONLY | os.O_TRUNC):
+                    self._note_read(path)
                 if args[2] & _WRITES or self._before_import is not None:
                     self._note_change(path)
                 if args[2] & _WRITES:
@@ -329,13 +394,24 @@ class WorkFolder:
                     self._note_write(given)
                     self._appended.update([path] if args[2] & os.O_APPEND and not args[2] & os.O_RDWR else [])
                     if keeps and path in self._sent and (name := self._places.name_of(path)) not in self.deletions.digests:
-                        self.deletions.digests[name] = digest_of(path)
+                        with self._updating():
+                            self.deletions.digests[name] = digest_of(path)
                 elif not self._is_loading and self.deletions.of_top.pop(path, 0) == self._known.get(path) and path not in self.written:
                     self._discard([] if path in self._continued else [path])
                 # A traceback looks for the client's source files.
                 is_source = path.endswith(".py") and not self._places.is_inside(path)
                 if keeps and path not in self._known and not is_source and not os.access(path, os.F_OK):
                     self.searches.note_missing(given, is_check=not args[2] & _WRITES)
+
+    def _note_read(self, path: str) -> None:
+        if path in self._sent and self._keeps_content.get(path, True) and not self._is_loading:
+            self.deletions.read.setdefault(path, self.deletions.scans)
+        if path in self.deletions.doubted and path not in self.deletions.targets:
+            self._doubt = path
+
+    @property
+    def needs_scan(self) -> bool:
+        return bool(self.written or self.deletions.refused or self._doubt or background.has_started)
 
     def _note_change(self, path: str = "") -> None:
         """Before a write or a subprocess. It tells the changes of imports from those of the program."""
@@ -371,27 +447,23 @@ class WorkFolder:
 
     def take_outputs(
         self, limit: int, is_whole: bool, result: bytes | bytearray, keeps: bool, is_hurried: bool
-    ) -> tuple[dict[str, bytes], dict[str, bytes], list[str], dict[str, tuple[int, int]]]:
+    ) -> tuple[dict[str, bytes], dict[str, bytes], list[str], dict[str, tuple[int, int]], dict[str, str]]:
         """The payload of `Outcome.FILES`. Without `is_whole`, it looks only for `outputs`. A cache counts if the `result` names it.
 
         Removes the new ones, so that what a call finds does not depend on the calls that its worker ran before, except those to which
-        it has appended. A single worker `keeps` them all, except links that `outputs` might follow. Its scans grow with each output, so
-        if it `is_hurried`, it looks only at what Python code has written.
+        it has appended. A single worker `keeps` them all, except links that `outputs` might follow. Scans grow with each kept output, so
+        if a worker `is_hurried`, it looks only at what Python code has written.
         """
         self._end_import()
         self._flush()
-        starts: dict[str, str] = {}
-        is_hurried = is_hurried and not self._has_removed  # Both halves of a renaming arrive together, or neither does.
+        starts: tuple[str, ...] = ()
+        # Both halves of a renaming arrive together, or neither does.
+        is_hurried = is_hurried and (keeps or bool(self.deletions.ctimes)) and not self._has_removed
         if is_hurried and not self._private and all(self._is_in_sent_folder(p) or os.path.dirname(p) in self.written for p in self.written):
             is_whole = False
             now = dict(each for path in filter(self._is_in_sent_folder, self.written) if path not in self._modes for each in scan(path))
         elif self.patterns is not None:
-            starts = {os.path.normpath(os.path.join(self._cwd, literal_start(pattern))): pattern for pattern in self.patterns}
-            # A pattern means the files behind a link to a folder, unless it names a new one.
-            followed = {start for start, pattern in starts.items() if start in self._sent or literal_start(pattern) != pattern}
-            now = dict(
-                each for start in starts for each in scan(os.path.join(start, "") if start in followed and os.path.isdir(start) else start)
-            )
+            starts, now = self._scan_outputs(self.patterns)
         else:
             now = self._scan_all() if is_whole else {}
             self._strays += [path for path in self._private if os.path.isfile(path)]
@@ -405,10 +477,12 @@ class WorkFolder:
             }
             self._exclusive += [glob.escape(self._places.name_of(path)) for path in unread.values()]
             found -= unread.keys()
-        scanned = "" if self.patterns is None else tuple(starts)
+        scanned = "" if self.patterns is None else starts
         gone = self._gone(now, scanned) if is_whole else []
         replaced = [path for path in found & self._sent if self._may_have_copied(path)]
         refusal = self.deletions.refusal_of([*filter(self._is_delivered_deletion, gone)], replaced, found, self._known)
+        refusal = refusal or self._take_refusal(found)
+        backups = self._note_left(found, is_whole)
         deleted = self._take_deleted(gone) if is_whole else {}
         folders = {path for path in changed if path.endswith(os.sep) and self._is_output_folder(path)}
         details = self._details_of({path: changed[path] for path in found | folders})
@@ -419,11 +493,12 @@ class WorkFolder:
         updated = {self._places.name_of(path): stamp_of(self._known.get(path)) for path in found if self._keeps_content.get(path)}
         self._known.update(changed)
         is_small = sum(changed[path][1] - self._continued.get(path, 0) for path in found) <= limit
-        contents = {self._places.name_of(path): self._content_of(path) for path in sorted(found) if is_small}
+        with self._updating():
+            contents = {self._places.name_of(path): self._content_of(path) for path in sorted(found) if is_small}
         kept = next(filter(None, map(paths.worker_path_in, contents.values())), None)
         if not is_small or kept or refusal:
-            self.dropped = dict.fromkeys(deleted, False) | dict.fromkeys(map(self._places.name_of, found | folders), True)
-        elif keeps or len(self.deletions.ctimes) < _MAX_KEPT_LOGS:
+            self.dropped |= dict.fromkeys(deleted, False) | dict.fromkeys(map(self._places.name_of, found | folders), True)
+        else:
             staying = found | folders if keeps else {path for path in found & self._appended if self._keeps_content.get(path)}
             self._keep({path for path in staying if self.patterns is None or not stat.S_ISLNK(changed[path][2])})
             self.deletions.ctimes.update((path, os.lstat(path).st_ctime_ns) for path in found & staying)
@@ -447,7 +522,49 @@ class WorkFolder:
             (name, hashlib.sha256(contents[name]).digest()) for name in map(self._places.name_of, found - removed)
         )
         contents |= dict.fromkeys([*deleted, *modes, *(f"{self._places.name_of(path)}/" for path in folders)], b"")
-        return contents, bases, [*updated, *modes], details | modes | dict.fromkeys(deleted, (DELETED, 0))
+        return contents, bases, [*updated, *modes], details | modes | dict.fromkeys(deleted, (DELETED, 0)), backups
+
+    def _scan_outputs(self, patterns: Sequence[str]) -> tuple[tuple[str, ...], dict[str, Version]]:
+        """Where the patterns start, and the files there. A pattern means the files behind a link, unless it names a new one."""
+        starts = {os.path.normpath(os.path.join(self._cwd, literal_start(pattern))): pattern for pattern in patterns}
+        places = set()
+        for start, pattern in starts.items():
+            is_behind = any(start.startswith(link + os.sep) for link in self._places.links)
+            is_followed = start not in self._places.links and (start in self._sent or literal_start(pattern) != pattern)
+            place = os.path.join(start, "") if is_followed and os.path.isdir(start) else start
+            places.add(paths.visible(os.path.realpath(start)) if is_behind else place)
+            places.update(target for link, target in self._places.links.items() if f"{link}{os.sep}".startswith(start + os.sep))
+        return (*starts, *places), dict(each for place in places for each in scan(place))
+
+    def _take_refusal(self, found: set[str]) -> OutputError | None:
+        """For a call that has used a file which differs from the one that it would have in a pool."""
+        name_of, doubt, self._doubt = self._places.name_of, self._doubt, None
+        may_be_of_top, self.deletions.top_runs_on = self.deletions.top_runs_on, self.deletions.top_runs_on and background.is_awaited()
+        if refused := self.deletions.refused:
+            self.deletions.refused = {*descriptors_of(refused), *background.held_open(refused)}
+            self.dropped = dict.fromkeys(map(name_of, refused), False)
+            found -= refused
+            if used := self.deletions.refused or refused & self._keeps_content.keys():
+                message = f"The only worker has kept {name_of(min(used))} open, so it still has the changes of a refused call."
+                return OutputError("OUTPUT_REFUSED", message, fix="Close that file in a call, or use a new executor.")
+        if doubt:
+            message = f"The call has read {name_of(doubt)}, which only its worker has, and the program may have meant to remove."
+            return OutputError("OUTPUT_REFUSED", message, fix="Let that file arrive, as by adding it to outputs, or remove it in a call.")
+        if may_be_of_top and (replaced := (found & self._sent) - self.written - self._continued.keys()):
+            message = f"Work that the script's top has left running may have changed {name_of(min(replaced))} on a worker."
+            return OutputError("OUTPUT_REFUSED", message, fix="Let it end above the guard, or start it below.")
+        return None
+
+    def _note_left(self, found: set[str], is_whole: bool) -> dict[str, str]:
+        """Notes the files that stay here, and returns those that may be backups, by the names of the replaced files."""
+        replaced = {path for path in found & self._sent if path not in self._appended or path in self.deletions.read}
+        unobserved = {path for path in replaced if self._has_subprocess or path not in self.deletions.targets}
+        self._left += self.deletions.note_left(found, is_whole and (self._has_subprocess or bool(unobserved)))
+        self._has_subprocess &= not is_whole
+        with self._updating():
+            backups = self.deletions.backups_of(replaced, unobserved)
+        self.deletions.scans += 1
+        return backups
 
     def _gone(self, found: Iterable[str] = (), starts: str | tuple[str, ...] = "") -> list[str]:
         """The sent files and folders that no longer exist as such. Those that a scan has `found` need no check."""
@@ -494,11 +611,12 @@ class WorkFolder:
 
     def _forget(self, path: str, name: str) -> None:
         """A stand-in stays known, because a call may have moved it."""
-        for known in (self._known, self._modes, self.deletions.ctimes):
+        for known in (self._known, self._modes, self.deletions.ctimes, self.deletions.read):
             known.pop(path, None)
         self._known.pop(path + os.sep, None)
         self.deletions.digests.pop(name, None)
         self._sent -= {path, path + os.sep}
+        self.deletions.shared -= {path, path + os.sep}
 
     def _is_in_sent_folder(self, path: str) -> bool:
         return (folder := os.path.dirname(path)) == self._cwd or folder in self._modes
@@ -517,7 +635,7 @@ class WorkFolder:
             earlier, _, usual = self._known.get(path) or (0, 0, stat.S_IFREG | (0o666 & ~self._umask))
             is_usual = (mode == usual or os.name != "posix") and not stat.S_ISLNK(mode)
             is_current = modified == earlier or self._started <= modified <= time.time_ns()
-            bits = (0 if is_usual else mode) | (RENEWED if path in self._identities and self._identities[path] != identity_of(path) else 0)
+            bits = (0 if is_usual else mode) | (RENEWED if stat.S_ISLNK(usual) and not stat.S_ISLNK(mode) else 0)
             own = (CONTINUED, 0) if path in self._continued else (bits, 0 if is_current else modified)
             details.update({self._places.name_of(path): own} if any(own) else {})
             folder = pathlib.PurePosixPath(self._places.name_of(os.path.dirname(path)))
@@ -560,12 +678,14 @@ class WorkFolder:
         exclusive, self._exclusive, background.has_started = self._exclusive, [], False
         return [Search(each, 0) for each in exclusive if not os.path.isabs(each)]
 
-    def take_changes(self) -> tuple[list[str], dict[str, bytes], list[str]]:
-        """Those that cannot be returned, those that are discarded, and those of caches."""
+    def take_changes(self) -> tuple[list[str], dict[str, bytes], list[str], list[str]]:
+        """Those that cannot be returned, those that are discarded, those of joblib's caches, and the other files that stay here."""
         strays, self._strays = self._strays[:_MAX_STRAYS], []
         discarded, self._discarded = self._discarded, {}
         caches, self._caches = [*map(self._places.name_of, self._caches)], set()
-        return strays, {self._places.name_of(path): digest for path, digest in discarded.items()}, caches
+        paths_left = (path for path in self._left if not (path.startswith(self._cwd) and self._places.is_of_joblib(path)))
+        left, self._left = [*filter(None, map(self._places.leftover_name_of, paths_left))], []
+        return strays, {self._places.name_of(path): digest for path, digest in discarded.items()}, caches, left
 
     def _scan_all(self) -> dict[str, Version]:
         """Without the hidden entries of the home, where libraries keep their caches."""

@@ -2,39 +2,55 @@
 
 import os
 import shutil
+import stat
 import tempfile
-from collections.abc import Container
+from collections.abc import Iterable, Mapping
 from typing import Any
 
-from ..scan import Version, scan
-from ..system import STAND_IN_MODE, make_stand_in, remove_unless_open
+from ..scan import Version, mode_of, scan
+from ..system import STAND_IN_MODE, descriptors_of, make_stand_in, remove_unless_open
 
-CHANGED_PATHS = {"open": 1, "os.remove": 1, "os.rmdir": 1, "os.truncate": 1, "shutil.rmtree": 1, "os.rename": 2}
+CHANGED_PATHS = {"open": 1, "os.remove": 1, "os.rmdir": 1, "os.truncate": 1, "os.chmod": 1, "shutil.rmtree": 1, "os.rename": 2}
 """Audit events, each with the number of its first arguments that are paths which it changes."""
 
 
 class Originals:
-    def __init__(self, sent: Container[str]) -> None:
+    def __init__(self, sent: Mapping[str, Version]) -> None:
         self._sent = sent
-        self._saved: dict[str, tuple[Version, str | None]] = {}
-        """Each with the path of its copy, which a folder and a stand-in do not need."""
+        self._copies: dict[str, str] = {}
+        self._targets = {path: os.readlink(path) for path, version in sent.items() if stat.S_ISLNK(version[2]) and os.path.islink(path)}
 
     def note(self, event: str, args: tuple[Any, ...]) -> None:
-        """Before a change."""
+        """Before a change by Python code."""
         for given in args[: CHANGED_PATHS[event]]:
-            for path, version in () if isinstance(given, int) else scan(os.path.abspath(os.fsdecode(given))):
-                if path in self._sent and path not in self._saved:
-                    has_content = not path.endswith(os.sep) and version[2] != STAND_IN_MODE
-                    copy = shutil.copy2(path, tempfile.mkdtemp(), follow_symlinks=False) if has_content else None
-                    self._saved[path] = version, copy
+            self.save(path for path, _ in (() if isinstance(given, int) else scan(os.path.abspath(os.fsdecode(given)))))
 
-    def restore(self) -> None:
-        """Except those that the top keeps open."""
-        for path, ((modified, size, mode), copy) in self._saved.items():
+    def save(self, paths: Iterable[str]) -> None:
+        for path in paths:
+            mode = self._sent.get(path, (0, 0, 0))[2]
+            if stat.S_ISREG(mode) and mode != STAND_IN_MODE and path not in self._copies and dict(scan(path)).get(path) == self._sent[path]:
+                self._copies[path] = shutil.copy2(path, tempfile.mkdtemp())
+
+    def restore(self, now: Mapping[str, Version]) -> list[str]:
+        """Except those that the top keeps open. Returns the changed files of which it has no copy."""
+        lost = []
+        changed = [path for path, version in self._sent.items() if now.get(path) != version]
+        for path in sorted({*changed} - descriptors_of(changed).keys()):
+            modified, size, mode = self._sent[path]
+            if mode and mode != STAND_IN_MODE and path not in self._copies and path not in self._targets:
+                lost.append(path)
+                continue
             os.makedirs(os.path.dirname(path), exist_ok=True)
-            if copy and (not os.path.lexists(path) or remove_unless_open({path})):
-                shutil.copy2(copy, path, follow_symlinks=False)
-            elif mode == STAND_IN_MODE and not os.path.lexists(path):
+            if mode and stat.S_ISDIR(mode_of(path)):
+                shutil.rmtree(path)
+            if not mode or (mode_of(path) and not remove_unless_open({path})):
+                continue
+            if path in self._targets:
+                os.symlink(self._targets[path], path)
+            elif path in self._copies:
+                shutil.copy2(self._copies[path], path)
+            else:
                 make_stand_in(path, size, modified)
-            if copy:
-                shutil.rmtree(os.path.dirname(copy))
+        for copy in self._copies.values():
+            shutil.rmtree(os.path.dirname(copy), ignore_errors=True)
+        return lost

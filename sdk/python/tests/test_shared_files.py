@@ -1,0 +1,185 @@
+"""The program and its workers agree on their files, as they do in a pool, or the call raises."""
+
+import os
+import shutil
+import sqlite3
+import subprocess
+import sys
+import uuid
+from collections.abc import Callable, Iterator
+from pathlib import Path
+
+import cloudpickle
+import pytest
+from local_grid import LocalGrid
+from test_worker_files import append, run, write
+from test_worker_state import run as run_script
+
+import corpgrid
+
+pytestmark = pytest.mark.timeout(120)
+
+
+@pytest.fixture(autouse=True)
+def project(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[None]:
+    (tmp_path / "project").mkdir()
+    monkeypatch.chdir(tmp_path / "project")
+    for patch in LocalGrid().patches():
+        monkeypatch.setattr(*patch)
+    for name in (modules := (__name__, "test_worker_files")):
+        cloudpickle.register_pickle_by_value(sys.modules[name])
+    yield
+    for name in modules:
+        cloudpickle.unregister_pickle_by_value(sys.modules[name])
+
+
+def back_up() -> None:
+    Path("a.bak").write_text(Path("a").read_text().upper())
+
+
+BACKUPS: dict[str, list[Callable[[], object]]] = {
+    "before": [lambda: back_up() or write({"a": "new"})],
+    "after": [lambda: write({"a": "new", "a.bak": Path("a").read_text().upper()})],
+    "earlier call": [back_up, lambda: write({"a": "new"})],
+    "subprocess": [lambda: os.system("gzip < a > kept; echo new > a")],
+    "named": [lambda: os.system("tr a-z A-Z < a > a.1; echo new > a")],
+}
+
+
+@pytest.mark.parametrize("how", BACKUPS)
+def test_a_replacement_does_not_arrive_if_a_converted_backup_stays_on_the_worker(how: str) -> None:
+    write({"a": "old"})
+    with corpgrid.Executor(1, outputs="a") as executor:
+        errors = [executor.submit(call).exception() for call in BACKUPS[how]]
+    assert ("would stay on its worker" in str(errors[-1]), Path("a").read_text()) == (True, "old")
+
+
+def test_a_scratch_file_blocks_no_replacement_that_cannot_lose_content() -> None:
+    write({"a": "old"})
+    assert run(write, {"scratch": "text", "a": "new"}, outputs="a") is None
+    assert run(os.system, "echo text > scratch; printf new > a", outputs="a") == 0
+    assert run(os.system, "cat a a > a.twice; printf er >> a", outputs="a") == 0
+    assert run(os.system, "echo text > scratch; printf last > a", outputs="a") == 0
+
+
+@pytest.mark.parametrize("workers", [1, 2])
+@pytest.mark.parametrize("top", ["os.system('rm -rf out; mkdir out; printf header > table')", "ctypes.CDLL(None).truncate(b'table', 6)"])
+def test_a_subprocess_or_compiled_code_of_the_top_changes_no_sent_file(tmp_path: Path, top: str, workers: int) -> None:
+    script = f"""
+        import ctypes
+        {top}
+        def extend():
+            with open("table", "a") as file:
+                file.write("!")
+            return os.listdir("out")
+        if __name__ == "__main__":
+            os.system("mkdir -p out; touch out/a; printf 'header, row' > table")
+            with grid({workers}, files="out", outputs="table") as pool:
+                print(pool.submit(extend).result(), pathlib.Path("table").read_text())
+    """
+    assert run_script(tmp_path / "project", script) == ["['a'] header, row!"]
+
+
+CLEARINGS = {
+    "rmtree": "shutil.rmtree(folder, ignore_errors=True)",
+    "check": "exists(folder) and shutil.rmtree(folder)",
+    "pattern": "[os.remove(each) for each in glob.glob(f'{folder}/v*')]",
+    "listing": "[each.unlink() for each in pathlib.Path(folder).glob('*')]",
+    "subprocess": "os.system(f'rm -rf {folder}')",
+}
+
+
+@pytest.mark.parametrize("workers", [1, 2])
+def test_a_cleared_cache_gives_no_stale_result(tmp_path: Path, workers: int) -> None:
+    last = "~/.cache/tool" if workers == 1 else ".cache/tool"  # Only a sandbox gives a new worker a new home.
+    script = f"""
+        import glob, shutil
+        from os.path import exists
+        def draw(folder):
+            if not exists(file := os.path.expanduser(f"{{folder}}/value")):
+                os.makedirs(os.path.dirname(file), exist_ok=True)
+                pathlib.Path(file).with_name("CACHEDIR.TAG").touch()
+                pathlib.Path(file).write_text(os.urandom(8).hex())
+            return pathlib.Path(file).read_text()
+        def clear(how, folder):
+            eval(how, globals() | {{"folder": os.path.expanduser(folder)}})
+        if __name__ == "__main__":
+            os.environ["HOME"] = {str(tmp_path / "home")!r}
+            with grid({workers}, env={{"HOME": {str(tmp_path / "sandbox")!r}}}) as pool:
+                for how, folder in [*((how, "cache") for how in {[*CLEARINGS.values()]}), ({CLEARINGS["check"]!r}, {last!r})]:
+                    before = {{pool.submit(draw, folder).result() for _ in range(4)}}
+                    os.listdir(), exists("other"), os.system("true")
+                    is_kept = pool.submit(draw, folder).result() in before
+                    clear(how, folder)
+                    print(is_kept, before.isdisjoint(pool.submit(draw, folder).result() for _ in range(2)))
+    """
+    assert run_script(tmp_path / "project", script) == ["True True"] * 6
+
+
+def test_a_file_that_outputs_leaves_out_is_not_read_after_the_program_may_have_removed_it() -> None:
+    def draw() -> str:
+        if not os.path.exists("memo/value"):
+            write({"memo/value": uuid.uuid4().hex})
+        return Path("memo/value").read_text()
+
+    with corpgrid.Executor(1, outputs=[]) as executor:
+        first = executor.submit(draw).result()
+        shutil.rmtree("memo", ignore_errors=True)
+        assert executor.submit(draw).result() != first
+        assert not os.path.isdir("memo")
+        assert "adding it to outputs" in str(executor.submit(draw).exception())
+
+
+@pytest.mark.parametrize("workers", [1, 2])
+def test_sent_links_are_no_copies(tmp_path: Path, workers: int) -> None:
+    def look() -> object:
+        return [(os.path.islink(name) and os.readlink(name), os.path.isdir(name)) for name in ("current", "chain", "near", "far", "v1")]
+
+    write({"v1/a": "text", "v1/b": "other", "../outside/a": "far"})
+    for target, name in [("v1/a", "current"), ("current", "chain"), ("v1", "near"), ("../outside", "far")]:
+        os.symlink(target, name)
+    with corpgrid.Executor(workers, files=["chain", "near", "far"], outputs=["chain", "far/*"]) as executor:
+        assert executor.submit(look).result() == look()
+        executor.submit(append, "chain").result()
+        assert executor.submit(subprocess.getoutput, "cat v1/a near/a far/a; echo new > far/b").result() == "textnew\ntextnew\nfar"
+        assert (Path("v1/a").read_text(), Path("../outside/b").read_text(), os.readlink("chain")) == ("textnew\n", "new\n", "current")
+        os.remove("current")
+        os.symlink("v1/b", "current")
+        assert executor.submit(lambda: (look(), Path("chain").read_text())).result() == (look(), "other")
+
+
+def test_a_worker_appends_to_any_number_of_files() -> None:
+    names = [f"log{number}" for number in range(120)]
+    with corpgrid.Executor(2) as executor:
+        for _ in range(2):
+            list(executor.map(append, names))
+    assert {Path(name).read_text() for name in names} == {"new\n" * 2}
+
+
+def test_a_repeated_call_does_not_find_its_refused_text_in_an_open_file() -> None:
+    def log(text: str, other: str = os.devnull) -> None:
+        if "log" not in vars(sys):
+            vars(sys)["log"] = open("log", "w")  # noqa: SIM115
+        vars(sys)["log"].write(text)
+        Path(other).write_text("text")
+
+    with corpgrid.Executor(1) as executor:
+        for text in "abc":
+            assert "not trusted" in str(executor.submit(log, text, "a.exe").exception())
+            executor.submit(log, text).result()
+    assert Path("log").read_text() == "abc"
+
+
+def test_an_open_database_with_a_refused_change_is_not_used() -> None:
+    def query(statement: str, other: str = os.devnull) -> object:
+        if "db" not in vars(sys):
+            vars(sys)["db"] = sqlite3.connect("db", isolation_level=None)
+        Path(other).write_text("text")
+        return vars(sys)["db"].execute(statement).fetchall()
+
+    with corpgrid.Executor(1) as executor:
+        executor.submit(query, "create table t (n)").result()
+        assert "not trusted" in str(executor.submit(query, "insert into t values (1)", "a.exe").exception())
+        assert "Close that file" in str(executor.submit(query, "select * from t").exception())
+        executor.submit(lambda: vars(sys).pop("db").close()).result()
+        assert executor.submit(query, "select * from t").result() == []
