@@ -138,6 +138,7 @@ def test_a_miss_does_not_start_the_state_of_a_single_worker_again(monkeypatch: p
 
     write({"a": "text"})
     assert third(1, "writes") == (3, "text")
+    os.remove("written")  # Otherwise the first call would miss it, and get the project.
     monkeypatch.setattr("corpgrid._files.inputs._SMALL_BYTES", 1)
     assert third(1) == (3, "text")
     assert 'files=["a"]' in third(1, "writes").fix
@@ -290,7 +291,7 @@ def test_a_change_of_an_unsent_path_is_not_lost(monkeypatch: pytest.MonkeyPatch)
     monkeypatch.syspath_prepend(Path.cwd())
     write({"old": "", "full/a": "", "full/.hidden": "", "plugins/one.py": "NAME = 1"})
     Path("empty").mkdir()
-    assert 'outputs=["old"]' in run(lambda: Path("old").unlink(missing_ok=True)).fix
+    assert 'outputs=["old", "**"]' in run(lambda: Path("old").unlink(missing_ok=True)).fix
     assert (run(lambda: os.rmdir("empty")), Path("empty").exists()) == (None, False)
     assert type(run(lambda: os.mkdir("full"))) is FileExistsError
     assert run(lambda: os.makedirs("full", exist_ok=True), job={"network": {"allow": ["example.com"]}}) is None

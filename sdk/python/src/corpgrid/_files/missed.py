@@ -207,7 +207,7 @@ class MissedFiles:
         fields = ("kind", "subject", "detail", "failed")
         observations = [dict(zip(fields, (*each, False), strict=True)) for attempt in attempts for each in attempt["observations"]]
         subjects = {
-            posixpath.join("/work", re.sub(r"^~(?=/)", "/tmp", each["subject"])) for each in observations if each["kind"] == "missing"
+            posixpath.join("/work", re.sub(r"^~(?=/)", "/tmp", str(each["subject"]))) for each in observations if each["kind"] == "missing"
         }
         if sys.executable in subjects:
             return [Miss(Path(sys.executable), "absolute", False)]

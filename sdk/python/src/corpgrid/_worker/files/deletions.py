@@ -11,7 +11,6 @@ from .. import background, paths, script
 from ..scan import Version, digest_of, exists_unrecorded, scan
 from .places import Places
 
-
 _ARCHIVE = re.compile(rb"\x1f\x8b|BZh|\xfd7zXZ|\x28\xb5\x2f\xfd|\x04\x22\x4d\x18|PK\x03\x04|7z\xbc\xaf|.{257}ustar", re.S)
 """The starts of gzip, bzip2, xz, Zstandard, LZ4, zip, 7z and tar."""
 
