@@ -115,6 +115,8 @@ def test_collecting_in_another_folder_hides_no_miss_of_a_subprocess(line: str, m
 def test_a_subprocess_that_looks_for_the_programs_python_raises() -> None:
     line = f"echo {sys.executable} | while read python; do $python -V; done"
     assert run(f"grid.submit(shell, {line!r}).exception().fix") == ("Read sys.executable inside the call.", [])
+    added = "os.environ.update(PATH=os.path.dirname(sys.executable) + ':' + os.environ['PATH'])"
+    assert run(f"{added} or grid.submit(shell, 'python -c \"print(1)\"').result()") == ("['1']", [])
 
 
 def test_a_call_has_the_clients_paths() -> None:

@@ -20,6 +20,7 @@ from .._errors import RUN_MAIN_FIX, GridError, NotReproducibleError, OutputError
 from .._options import Options
 from .._outcomes import ONE_WORKER_FIX, Record, needs_same_process
 from .._pickler import source_files
+from .._program.top import INHERITED
 from .._worker.messages import Outcome, Search
 from .._worker.patterns import found_by, has_wildcard, is_cache, is_home_cache, literal_start
 from .._worker.scan import birth_time, digest_of
@@ -209,7 +210,7 @@ class MissedFiles:
         subjects = {
             posixpath.join("/work", re.sub(r"^~(?=/)", "/tmp", str(each["subject"]))) for each in observations if each["kind"] == "missing"
         }
-        if sys.executable in subjects:
+        if sys.executable in subjects and not _has_added_python_to_path():
             return [Miss(Path(sys.executable), "absolute", False)]
         return [*self._counted(observations, sent_at), *self._elsewhere(observations)]
 
@@ -281,6 +282,12 @@ class MissedFiles:
         if not public:
             fix = 'Such a file may hold secrets. If the call needs one, use Executor(job={"secrets": [...]}).'
         return NotReproducibleError("NOT_SENT", f"A call found no {named(names.values())} on its worker.", path="files", fix=fix)
+
+
+def _has_added_python_to_path() -> bool:
+    """A search then goes on in the worker's own PATH, and finds its Python."""
+    now, before = (each.get("PATH", "").split(os.pathsep).count(os.path.dirname(sys.executable)) for each in (os.environ, INHERITED))
+    return now > before
 
 
 def _python_error() -> GridError:
