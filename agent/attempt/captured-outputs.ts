@@ -15,16 +15,13 @@ export function capturedSearches(
   capture: Capture,
   outside: string | undefined,
 ): { search: Search; prefix: string }[] {
-  const { layers, work, links, standIns } = splitCaptured(
-    search.layers,
-    { ...capture, hasOuterFiles: capture.hasOuterFiles ?? capture.hasOuterNames },
-    true,
-  );
+  const captured = splitCaptured(search.layers, { ...capture, hasOuterFiles: capture.hasOuterFiles ?? capture.hasOuterNames }, true);
+  const { layers, work, links, standIns } = captured;
   const prefix = `${OUTER_OUTPUTS}/`;
   const outer = (capture.hasOuterOutputs && search.patterns?.filter((pattern) => pattern.startsWith(prefix))) || [];
   const { linked } = search;
   const inWork = linked ? [...work.filter(({ isOwn }) => !isOwn), links, below(linked.layer, capture.workdir.slice(1))] : [...work, links];
-  const ends = linked && outside ? new LinkEnds(linked, layers, { workdir: search.workdir, outside, seenAs: capture.workdir }) : undefined;
+  const ends = outside ? new LinkEnds(linked, captured, { workdir: search.workdir, outside, seenAs: capture.workdir }) : undefined;
   const inner: Search = {
     ...search,
     layers: inWork,

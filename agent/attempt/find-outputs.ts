@@ -166,7 +166,8 @@ class OutputFinder {
     const links = (patterns.length === 0 ? [] : layers).flatMap(({ entries }) =>
       entries.filter((entry) => entry.type === 'link' && entry.target !== STAND_INS && this.#reaches(entry.path)),
     );
-    this.#required = new Set([...(restored?.entries ?? []), ...links].flatMap((entry) => parentsOf(`${entry.path}/`)));
+    const names = [...(restored?.entries ?? []), ...links].map((entry) => entry.path).concat(search.captured?.ends?.shared ?? []);
+    this.#required = new Set(names.flatMap((name) => parentsOf(`${name}/`)));
     this.#missing = new Set(this.#literals);
   }
 
@@ -243,7 +244,9 @@ class OutputFinder {
     const isPrivate = (stats.mode & 0o005) !== 0o005 && captured?.isOutside !== true;
     const guardsChanges = 'mode' in entry && !isEmpty && (patterns === undefined || isPrivate);
     const isChanged = hasOtherMode || (inputs === undefined && (isEmpty || input !== undefined));
-    if (guardsChanges || (isChanged && isWanted(folder))) this.#found.set(name, entry);
+    // Without this entry, `--apply` would take the files for those behind the link.
+    const replacesLink = input?.type === 'link' && !isEmpty;
+    if (guardsChanges || replacesLink || (isChanged && isWanted(folder))) this.#found.set(name, entry);
   }
 
   #namesPathIn(folder: string): boolean {

@@ -1,7 +1,9 @@
 import { lstatSync, realpathSync, type Stats } from 'node:fs';
 import { posix as path } from 'node:path';
 
-import type { Layer, OwnLinks } from '#agent/drivers/driver.ts';
+import type { OwnLinks } from '#agent/drivers/driver.ts';
+import type { CapturedLayers } from '#agent/drivers/process/captured-layers.ts';
+import { sharedLinksOf } from '#agent/drivers/process/outside/shared-links.ts';
 import { ifPossible } from '#runtime/errors.ts';
 import { parentsOf } from '#runtime/files/relative-path.ts';
 
@@ -22,27 +24,35 @@ export interface LinkEnd {
   readonly outerInput: InputFolder | InputLeaf | undefined;
 }
 
-/** Tells the search for outputs which links lead to a shard's own files. Paths are as in `LinkEnd.real`. */
+/** Tells the search for outputs which links lead to a shard's own files, or to a folder of its user outside the working directory. Paths are as in `LinkEnd.real`. */
 export class LinkEnds {
-  readonly #links: OwnLinks;
+  /** The job's links that lead out, by their paths in the working directory. */
+  readonly shared: readonly string[];
+  readonly #links: Omit<OwnLinks, 'layer'>;
   readonly #folders: Folders;
   readonly #toRoot: string;
   readonly #outerEnds: ReadonlySet<string>;
   readonly #own: InputFolder;
   readonly #all: InputFolder;
 
-  /** @param root what the sandbox had outside the working directory besides these files */
-  constructor(links: OwnLinks, root: readonly Layer[], folders: Folders) {
+  constructor(own: OwnLinks | undefined, captured: CapturedLayers, folders: Folders) {
+    const { ends, realOf } = sharedLinksOf(captured);
+    const layers = own === undefined ? [] : [own.layer];
+    const links = {
+      outerTargets: new Map([...ends, ...(own?.outerTargets ?? [])]),
+      realOf: (location: string) => realOf(own === undefined ? location : (own.realOf(location) ?? '/')),
+    };
+    this.shared = Array.from(ends.keys(), (link) => path.relative(folders.seenAs, link));
     this.#links = links;
     this.#folders = folders;
     this.#toRoot = path.relative(folders.workdir, folders.outside);
     this.#outerEnds = new Set(links.outerTargets.values());
-    this.#own = InputFolder.rootOf([links.layer]);
-    this.#all = InputFolder.rootOf([...root, links.layer]);
+    this.#own = InputFolder.rootOf(layers);
+    this.#all = InputFolder.rootOf([...captured.layers, ...layers]);
   }
 
   isOwn(link: string): boolean {
-    return this.#own.entryAt(this.#inSandbox(link).slice(1))?.type === 'link';
+    return this.leadsOut(link) || this.#own.entryAt(this.#inSandbox(link).slice(1))?.type === 'link';
   }
 
   /** Whether what a command writes behind this link is an output, although it is outside the working directory. */

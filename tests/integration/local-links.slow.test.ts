@@ -130,14 +130,34 @@ it('a wildcard returns a file once if it also leads there through a link', async
 it.for([
   ['true', 'mkdir /tmp/w; ln -s /tmp/w out', "--output '*/*.csv'"],
   ['true', 'mkdir ~/.w; ln -s ~/.w out', "--output '*/*.csv'"],
-  ['mkdir $FAR/.w; ln -s $FAR/.w out', 'true', "--output '*/*.csv'"],
-  ['mkdir $FAR/.w; ln -s $FAR/.w out', 'true', ''],
-])('an output behind a link to a hidden or temporary folder elsewhere is not lost: %s; %s; %s', async ([layout, setUp, flags]) => {
+])('an output behind the command’s link to a hidden or temporary folder is not lost: %s; %s; %s', async ([layout, setUp, flags]) => {
   const { shell } = await project(layout);
-  const run = (more: string) => shell(`corpgrid run ${flags} ${more} -- sh -c '${setUp}; mkdir in; touch in/b.csv; echo 1 > out/a.csv'`);
-  expect(await run('')).toMatchObject({ code: 1, stderr: expect.stringContaining('w/a.csv outside the working directory') });
-  if (layout === 'true') return;
-  expect([(await run('--input out')).code, (await shell('cat results/out/a.csv')).stdout]).toEqual([0, '1\n']);
+  const run = await shell(`corpgrid run ${flags} -- sh -c '${setUp}; mkdir in; touch in/b.csv; echo 1 > out/a.csv'`);
+  expect(run).toMatchObject({ code: 1, stderr: expect.stringContaining('w/a.csv outside the working directory') });
+});
+
+it.for([
+  ['$FAR/w', ''],
+  ['$FAR/.w', ''],
+  ['~/scratch', "--output '**/*.csv'"],
+  ['$FAR/w', "--output 'out/*/*.csv'"],
+  ['$FAR/w', '--capture'],
+])('a linked folder of outputs in %s has its subfolders and earlier files with "%s"', async ([end, flags]) => {
+  const { shell } = await project(`mkdir -p ${end}/sub; echo old > ${end}/sub/1.csv; ln -s ${end} out`);
+  const script = 'if test -e out/sub/$0.csv; then cat out/sub/$0.csv; touch out/sub/seen.csv; else echo new > out/sub/$0.csv; fi';
+  const run = await shell(`corpgrid run ${flags} --array 1-2 -- sh -c '${script}' {index}`);
+  expect(run, run.stderr).toMatchObject({ code: 0, stdout: 'old\n', warnings: [] });
+  expect((await shell('grep -rc "" results/out | sort')).stdout).toBe('results/out/sub/2.csv:1\nresults/out/sub/seen.csv:0\n');
+});
+
+it('--apply writes through a link to a folder of the project', async () => {
+  const { shell } = await project('mkdir -p runs/1; ln -s runs/1 out');
+  for (const flags of ['', "--output 'out/*.csv'", "--output '*/*.csv'"]) {
+    const run = await shell(`corpgrid run --apply ${flags} -- sh -c 'echo 1 > out/a.csv' && cat runs/1/a.csv && rm out/a.csv`);
+    expect(run, flags + run.stderr).toMatchObject({ code: 0, stdout: '1\n', warnings: [] });
+  }
+  const replacing = "corpgrid run --apply --output 'out/*.csv' -- sh -c 'rm out; mkdir out; echo 2 > out/a.csv'";
+  expect((await shell(`echo 1 > out/a.csv; ${replacing} >&2 || true; cat runs/1/a.csv out/a.csv`)).stdout).toBe('1\n2\n');
 });
 
 it.for(['', '--output .'])('a cache behind a link that leaves the project is no output with "%s"', async (flags) => {

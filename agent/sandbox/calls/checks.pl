@@ -5,12 +5,15 @@
 my $STAND_IN_TIME = 31_622_399;
 my ($MAX_CHECK_BYTES, $CHECK_BATCH, $MAX_FOUND, $MAX_TRIES, $SEARCH_SECONDS) = (16_000_000, 256, 50_000, 20, 1);
 # The client searches these files for variables and imports. Packages and hidden folders are not the project's own code.
-my $SOURCE = qr{(?:\.(?:py|ipynb|[Rr]|Rmd|jl|[cm]?[jt]sx?|rb|p[lm]|lua|php|(?:ba|z)?sh|slurm|sbatch|pbs|awk|jq|m|[ch](?:pp)?|cc|cu|go|rs|java|[fF]90|s?mk|ya?ml)|[Mm]akefile|Snakefile)\z};
+my $SOURCE = qr{(?:\.(?:py|ipynb|[Rr]|Rmd|jl|[cm]?[jt]sx?|rb|p[lm]|lua|php|(?:ba|z)?sh|slurm|sbatch|pbs|awk|jq|m|[ch](?:pp)?|cc|cu|go|rs|java|[fF]90|s?mk|ya?ml|toml|ini|cfg|conf|properties|class)|[Mm]akefile|Snakefile|/package\.json)\z};
 my $FOREIGN_CODE = qr{/(?:node_modules/|site-packages/|lib/python\d|\.\w)};
 # The path and the name of a package of Node or R.
 my $PACKAGE = qr{^(?|(.*/node(?:_modules|js)?/((?:@[^/]+/)?[^/]+?)(?:\.(?:js|json|node))?)(?:/|\z)|(.*/([^/]+))/(?:DESCRIPTION|Meta/package\.rds)\z)};
 # A program, a shared library, or a module of Perl or Ruby. Python looks for its settings beside its program.
 my $SEARCHED = qr{/(?:s?bin|games)/[^/.][^/]*(?<!\.cfg|\.txt|_pth)\z|^(?!.*/glibc-hwcaps/).*/(?:lib|ruby/.*)[^/]*\.so[\d.]*\z|\.(?:pm|rb)\z};
+
+# Where users put their own data in an environment, which a built one then lacks.
+my $ADDED_BY_USER = qr{^/corpgrid/env/(?!(?:lib(?:64)?|bin|include|conda-meta)(?:/|\z)|pyvenv\.cfg)};
 
 # The fields of `CommandChecks` in ../process-tree.ts. $own_path is emptied when the command has touched it.
 my ($home, $project, $own_path);
@@ -57,6 +60,7 @@ sub check_end {
   $own_path = '' if index("$real/", "$own_path/") == 0;
   return if $use ne 'missing';
   if ($type eq 'missing') {
+    $unfound{$real}{$real} //= now() if $system && $real =~ $ADDED_BY_USER && keys %unfound < $MAX_NAMES;
     # The user may have a real /work.
     tell_use('missing', $path =~ s{/\.?(?=/|\z)}{}gr) if $path =~ m{^/work/(?!(?:.*/)?\.\.)} && -l '/work';
   } elsif (!$how) {

@@ -98,12 +98,12 @@ export class JobCapture {
     const isSent = ({ path: name }: LeftOut): boolean => tree.has(path.resolve(base.workdir, name));
     if (this.#preset !== undefined) packing.leftOut.splice(0, Infinity, ...packing.leftOut.filter((each) => !isSent(each)));
     await this.#announce(files, renewed === undefined ? 'what the command may look at' : 'what earlier runs needed');
-    return this.#adopt(files, renewed === undefined);
+    return this.#adopt(files, renewed === undefined && !base.environment?.outerCode?.roots.length);
   }
 
   #withPreset(list: CaptureList): CaptureList {
-    const preset = this.#preset;
-    return preset === undefined ? list : { ...list, used: [...list.used, ...preset.used], listed: [...list.listed, ...preset.listed] };
+    const joined = (name: keyof Preset): string[] => [...list[name], ...(this.#preset?.[name] ?? [])];
+    return this.#preset === undefined ? list : { ...list, used: joined('used'), listed: joined('listed'), imported: joined('imported') };
   }
 
   readonly repair: Captured['repair'] = async (marked, signal, isEarly = false) => {
@@ -180,7 +180,7 @@ export class JobCapture {
   }
 
   #save(list: CaptureList): CaptureList {
-    const without = (name: keyof Preset): string[] => list[name].filter((each) => this.#preset?.[name].includes(each) !== true);
+    const without = (name: keyof Preset): string[] => [...new Set(list[name]).difference(new Set(this.#preset?.[name]))];
     writeCaptureList(this.#listName, { ...list, used: without('used'), listed: without('listed'), cleared: [...this.#secrets.cleared] });
     return list;
   }

@@ -4,6 +4,7 @@ import path from 'node:path';
 
 import { type Observation, RECORD_PAGE_SHARDS, type ShardRecord } from '#contract/agent/watch-record.ts';
 import type { ShardReport } from '#contract/api/shard-reports.ts';
+import { ENVIRONMENT_PATH } from '#contract/environments/built-environment.ts';
 import { belongsToMachine, comparedListing } from '#contract/environments/machine-paths.ts';
 import { ifPossible } from '#runtime/errors.ts';
 import { sha256Of } from '#runtime/files/file-platform.ts';
@@ -239,6 +240,9 @@ export class ShardChecker {
 
   #softwareAt(subject: string): Found {
     const location = path.posix.resolve('/', subject);
+    const [built] = this.#origin.replaced ?? [];
+    const own = built && location.startsWith(`${ENVIRONMENT_PATH}/`) ? built + location.slice(ENVIRONMENT_PATH.length) : undefined;
+    if (own !== undefined) return this.disk.find(own) && differenceAt('software', own);
     if (belongsToMachine(location)) return undefined;
     const locale = location.startsWith(`${LOCALES}/`) && this.disk.find(location) === undefined ? location.split('/').at(-2) : undefined;
     if (locale !== undefined) return findLocale(locale) && differenceAt('software', `${LOCALES}/locale-archive`);

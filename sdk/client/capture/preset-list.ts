@@ -10,14 +10,14 @@ import { pathBelow } from '../pack/find-inputs.ts';
 import { type CaptureList, listsProject } from './capture-list.ts';
 import { type FirstUpload, isRepeatable, trialObstacle } from './first-upload.ts';
 
-/** What many programs look at without needing it. A job that no trial can repair would fail for these paths, so it has them from the start. */
+/** What many programs look at without needing it. A job that no trial can repair would fail for these paths, so it has them from the start. Every job also starts with the editable projects of its environment. */
 
 /** The dynamic loader and R test each of their folders when they start, and Python lists its own. */
 const TESTED_PATHS = ['LD_LIBRARY_PATH', 'R_LIBS', 'R_LIBS_USER'];
 const LISTED_PATHS = ['PYTHONPATH'];
 const MAX_DOWNLOADS = { entries: 1000, bytes: 16 * MIB };
 
-export type Preset = Pick<CaptureList, 'used' | 'listed'>;
+export type Preset = Pick<CaptureList, 'used' | 'listed' | 'imported'>;
 
 function searchedFolders({ packing, job, view, workdir, disk }: FirstUpload, names: readonly string[]): string[] {
   const variables = view.scope === 'user' && process.platform === 'linux' ? { ...packing.options.variables, ...job.env } : {};
@@ -39,12 +39,22 @@ function smallDownloads({ packing, workdir, disk }: FirstUpload): string[] {
   return found;
 }
 
-export function presetOf(first: FirstUpload): Preset | undefined {
+function searchedByPrograms(first: FirstUpload): Pick<Preset, 'used' | 'listed'> {
   const { job, spec, disk } = first;
-  if (isCapturedInAdvance(job) || (isRepeatable(first) && trialObstacle(first) === undefined)) return undefined;
+  if (isRepeatable(first) && trialObstacle(first) === undefined) return { used: [], listed: [] };
   const folders = searchedFolders(first, LISTED_PATHS);
   const maySearch = !isRepeatable(first) || listsProject(first.workdir, job.run);
   const downloads = !maySearch || spec.cache === true || job.workdir === false ? [] : smallDownloads(first);
-  const used = [...searchedFolders(first, TESTED_PATHS), ...folders, ...downloads];
-  return used.length === 0 ? undefined : { used, listed: folders.flatMap((folder) => disk.find(folder)?.real ?? []) };
+  return {
+    used: [...searchedFolders(first, TESTED_PATHS), ...folders, ...downloads],
+    listed: folders.flatMap((folder) => disk.find(folder)?.real ?? []),
+  };
+}
+
+export function presetOf(first: FirstUpload): Preset | undefined {
+  if (isCapturedInAdvance(first.job)) return undefined;
+  const { roots = [], files = [] } = first.environment?.outerCode ?? {};
+  const { used, listed } = searchedByPrograms(first);
+  const imported = [...new Set([...roots, ...files.map((file) => path.dirname(first.disk.find(file)?.real ?? file))])];
+  return used.length + roots.length === 0 ? undefined : { used: [...used, ...roots, ...files], listed, imported };
 }

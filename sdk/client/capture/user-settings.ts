@@ -2,6 +2,7 @@ import { existsSync, readFileSync, realpathSync, statSync } from 'node:fs';
 import { homedir, hostname, userInfo } from 'node:os';
 import path from 'node:path';
 
+import { ENVIRONMENT_PATH } from '#contract/environments/built-environment.ts';
 import { Capture, MIN_STACK_BYTES, namesOuterPath, PROJECT_SCOPE } from '#contract/environments/capture.ts';
 import type { FileWork } from '#contract/jobs/job-file.ts';
 import { VariableName } from '#contract/jobs/process-fields.ts';
@@ -87,15 +88,18 @@ function pathOf(local: Variables, workdir: string): string {
   return [...new Set(folders)].join(path.delimiter);
 }
 
-/** The shell's variables without the active environments that the job's own `environment` replaces or switches off. */
+/** The shell's variables without the active environments that the job's own `environment` replaces or switches off. A path in one that is built leads to the built one. */
 export function deactivated(local: Variables, job: FileWork, environment?: PackedEnvironment): Variables {
   if (environment === undefined && job.environment !== false) return local;
-  const prefixes = (environment?.replaces === undefined ? [local['VIRTUAL_ENV'], local['CONDA_PREFIX']] : [environment.replaces]).flatMap(
-    (prefix) => prefix || [],
-  );
+  const built = environment?.replaces;
+  const prefixes = (built === undefined ? [local['VIRTUAL_ENV'], local['CONDA_PREFIX']] : [built]).flatMap((prefix) => prefix || []);
   const isInside = (entry: string): boolean => prefixes.some((prefix) => (entry + path.sep).includes(prefix + path.sep));
   const kept = Object.entries(local).flatMap(([name, value = '']): Variable[] => {
-    const entries = value.split(path.delimiter).filter((entry) => !isInside(entry));
+    const isMoved = built !== undefined && path.sep === '/' && !/^(PATH|VIRTUAL_ENV|CONDA_PREFIX)$/.test(name);
+    const entries = value.split(path.delimiter).flatMap((entry) => {
+      if (isMoved) return `${entry}/`.replaceAll(`${built}/`, `${ENVIRONMENT_PATH}/`).slice(0, -1);
+      return isInside(entry) ? [] : entry;
+    });
     return entries.length === 0 || ACTIVATION.test(name) ? [] : [[name.replace(/^Path$/, 'PATH'), entries.join(path.delimiter)]];
   });
   return Object.fromEntries(kept);

@@ -16,6 +16,7 @@ const VARIABLES_FILE = sharedPattern('variablesFile');
 const SECRET_LINE = sharedPattern('secretLine');
 const SECRET_WORD = sharedPattern('secretWord');
 const SETTINGS_FILE = sharedPattern('settingsFile');
+const SECRET_CODE = sharedPattern('secretCode');
 const PACKAGE_FILE = sharedPattern('packageFile');
 const PRIVATE_KEY = sharedPattern('privateKey');
 const ACCESS_TOKEN = sharedPattern('accessToken');
@@ -29,14 +30,15 @@ const TOKEN_MARKS = ['_', 'glpat-', 'xox', 'pypi-', 'sk-', 'AKIA', 'ASIA', 'AIza
 const TEMPLATE = /\benv(\.\w+)?\.(example|sample|template|dist)$/i;
 const PLACEHOLDERS = [
   /([a-z]+[-_ ]){0,3}((change|replace)[-_ ]?(me|this)|your|example|placeholder|dummy)([-_ ][a-z]+\d?)*/,
-  /<[a-z_ -]+>|\$\{\w+\}|[a-z_-]{0,8}(x{3,}|\.{3})|todo|secret|password|null|none|true|false/,
-  /[\w+]+:\/\/(\w+:(pass(word)?|secret|\$\{\w+\})@[\w.:/-]+|(?<user>[a-z]+):\k<user>@(localhost|127\.0\.0\.1|[a-z]+)([:/][\w/-]+)?)/,
+  /<[a-z_ -]+>|\$\{\w+\}|[a-z_-]{0,8}(x{3,}|\.{3})|[a-z_-]{1,16}/,
+  /[\w+]+:\/\/\w+:((pass(word)?|secret|\$\{\w+\})@[\w.:/-]+|[a-z_-]{1,16}@(localhost|127\.0\.0\.1|[a-z]+)([:/][\w/?=&-]+)?)/,
 ];
 const PLACEHOLDER = new RegExp(`= *["']?(${PLACEHOLDERS.map(({ source }) => source).join('|')})["']?(?= *$| +#)`, 'gim');
 /** A line of an `.npmrc` that can hold no credential: a switch, or a comment of plain words. */
 const NPM_SWITCH = /^([a-z-]+ *= *(true|false)|[#;][a-z ,.-]*)? *$/i;
 /** A long word with a letter and a digit. */
 const KEY_LIKE = /(?=[\w+/=-]{0,15}\d)(?=[\w+/=-]{0,15}[a-z])[\w+/=-]{16}/i;
+const TEXT_ASSIGNMENT = /\b(\w{1,100})["']? *(?:[=:]|<-|=>) *(["'][^"'\n]+["'])/g;
 const SETTING_MARKS = [':', '=', '<'];
 
 /** Whether a file may be secret by its path alone, for callers that do not inspect its contents. */
@@ -79,7 +81,10 @@ export function startOf(location: string): string {
  * it is a configuration file with a password or a secret-looking name. Certificates and public keys are not secret.
  */
 export function isSecretFile(path: string, given: string, isExecutable = false): boolean {
-  const start = TEMPLATE.test(path) && Buffer.byteLength(given) < START_BYTES ? given.replaceAll(PLACEHOLDER, '=""') : given;
+  const start =
+    TEMPLATE.test(path) && Buffer.byteLength(given) < START_BYTES
+      ? given.replaceAll(PLACEHOLDER, (text) => (/[a-z][A-Z]/.test(text) ? text : '=""'))
+      : given;
   const parts = path.split('/');
   const name = parts.at(-1) ?? '';
   const has = (mark: string): boolean => start.includes(mark);
@@ -88,6 +93,8 @@ export function isSecretFile(path: string, given: string, isExecutable = false):
   const isHidden = name.startsWith('.');
   if (VARIABLES_FILE.test(name) ? hasSecretVariable(start, isHidden) : isHidden && isSecretPath(name)) return true;
   if (!isPackageFile(path) && !start.includes('\0') && TOKEN_MARKS.some(has) && ACCESS_TOKEN.test(start)) return true;
+  if (SECRET_CODE.test(name) && !isPackageFile(path))
+    return [...start.matchAll(TEXT_ASSIGNMENT)].some(([, key, value]) => SECRET_SETTING.test(`${key}=${value}`));
   if ((isExecutable && start.startsWith('#!')) || !(SETTINGS_FILE.test(path) || VARIABLES_FILE.test(name))) return false;
   // In the name of a table, a token is usually a unit of text.
   const isAboutText = /\.csv$/i.test(name) && !KEY_LIKE.test(start);

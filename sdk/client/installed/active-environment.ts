@@ -15,6 +15,7 @@ import { GridError, ifPossible } from '#runtime/errors.ts';
 import { shellWord } from '#runtime/os/shell-word.ts';
 import { ROOT } from '#runtime/programs/locations.js';
 
+import { isPackageSource, isSecretFile, startOf } from '../file-rules/secrets.ts';
 import { listed } from '../pack/amounts.ts';
 import { captureObstacle } from '../pack/capture-obstacle.ts';
 import { startedPrograms } from '../pack/command-review.ts';
@@ -45,8 +46,10 @@ const PackageDescription = z.object({
   files: Texts,
   /** The entry points of the copied packages, by command. */
   scripts: Texts,
-  /** The folders of the working directory that hold editable projects. */
+  /** The folders of the editable projects that are not copied. They are absolute outside the working directory. */
   importRoots: z.array(z.string()).default([]),
+  /** The modules and data of those outside it. */
+  outerFiles: z.array(z.string()).default([]),
 });
 type PackageDescription = z.infer<typeof PackageDescription>;
 
@@ -96,14 +99,13 @@ function findActive(
 
 async function describe(
   { prefix }: ActiveEnvironment,
-  workdir: string | null,
-  isSamePlatform: boolean,
+  settings: { readonly workdir: string | null; readonly is_alike: boolean; readonly keeps_paths: boolean },
   variables: Variables,
 ): Promise<PackageDescription> {
   const own = locateProgram('python', '.', { PATH: programFolders(prefix).join(path.delimiter) });
   const python = own ?? (variables['CONDA_PYTHON_EXE'] || locateProgram('python3', '.', variables));
   if (python === undefined) throw new GridError('NOT_FOUND', 'listing its packages needs python3 on this machine');
-  const args = ['-E', '-B', DESCRIBE, JSON.stringify({ prefix, workdir, is_alike: isSamePlatform })];
+  const args = ['-E', '-B', DESCRIBE, JSON.stringify({ prefix, ...settings })];
   const { stdout } = await promisify(execFile)(python, args, { env: variables, maxBuffer: Infinity }).catch(
     (cause: Error & { readonly stderr?: string }) => {
       throw new GridError('BAD_CONFIGURATION', cause.stderr?.trim().split('\n').at(-1) || `${python} does not start`, { cause });
@@ -138,6 +140,12 @@ if is_due:
 
 const RUN_CUSTOMIZATION = `import io; exec(io.open_code(f := "/corpgrid/python/sitecustomize.py").read(), {"__file__": f})\n`;
 
+/** For a file of an editable project. */
+function withholdingReason(packing: Packing, name: string, location: string): string | undefined {
+  if (packing.excludes(name, location)) return 'the job excludes it';
+  return isSecretFile(name, startOf(location)) ? 'it looks secret' : undefined;
+}
+
 async function packCopies(packing: Packing, { files, scripts, importRoots }: PackageDescription): Promise<Bundle[]> {
   if (Object.keys(files).length + importRoots.length === 0) return [];
   const generated = new Map([
@@ -151,6 +159,11 @@ async function packCopies(packing: Packing, { files, scripts, importRoots }: Pac
   const copied: FoundFile[] = [];
   for (const [name, location] of Object.entries(files)) {
     if (generated.has(name)) continue;
+    if (!isPackageSource(location) && name.startsWith('packages/')) {
+      const reason = withholdingReason(packing, name.slice('packages/'.length), location);
+      if (reason !== undefined && name.endsWith('.py')) generated.set(name, `raise RuntimeError(__name__ + " was not sent: ${reason}")\n`);
+      if (reason !== undefined) continue;
+    }
     const text = name.startsWith('bin/') ? readFileSync(location, 'utf8') : '';
     if (PYTHON_START.test(text)) generated.set(name, text.replace(PYTHON_START, `#!${ENVIRONMENT_PATH}/bin/python\n`));
     else copied.push(foundFile(`${PROJECT_FOLDER}/${name}`, location, statSync(location)));
@@ -167,7 +180,9 @@ async function reproduce(packing: Packing, job: FileWork, active: ActiveEnvironm
   if (constraints?.os?.some((system) => system !== 'linux')) throw new GridError('BAD_SPEC', 'the job is not only for Linux');
   const arch = await builder.chooseArchitecture(constraints);
   const workdir = job.workdir === false || !existsSync(root) ? null : realpathSync(root);
-  const described = await describe(active, workdir, process.platform === 'linux' && arch === process.arch, variables);
+  const isAlike = process.platform === 'linux' && arch === process.arch;
+  const keepsPaths = isAlike && workdir !== null && packing.options.startsLikeUser === true && packing.isChecked(job);
+  const described = await describe(active, { workdir, is_alike: isAlike, keeps_paths: keepsPaths }, variables);
   const request = { ...described.request, ...(job.resources?.gpu !== undefined && { cuda: DEFAULT_CUDA }) };
   const lacking = Object.entries(described.problems).map(([name, why]) => `${name} (${why})`);
   if (lacking.length > 0) throw new GridError('BAD_SPEC', `they would lack ${listed(lacking)}`);
@@ -178,6 +193,7 @@ async function reproduce(packing: Packing, job: FileWork, active: ActiveEnvironm
   return {
     request,
     replaces: active.prefix,
+    outerCode: { roots: described.importRoots.filter((each) => path.isAbsolute(each)), files: described.outerFiles },
     bundles,
     variables: {
       ...(active.prefix === variables['VIRTUAL_ENV'] && { VIRTUAL_ENV: ENVIRONMENT_PATH }),

@@ -1,5 +1,7 @@
 import path from 'node:path';
 
+import { z } from 'zod';
+
 import { ifPossible } from '#runtime/errors.ts';
 import { openSync } from '#runtime/files/file-platform.ts';
 import { pathProblem } from '#runtime/files/relative-path.ts';
@@ -17,10 +19,15 @@ const USES_ENVIRONMENT = sharedPattern('usesEnvironment');
 const VARIABLE_READ = new RegExp(sharedPattern('variableRead'), 'g');
 /** The files in which `$NAME` is a variable of the environment, by their path or their first line. */
 const EXPANDS_VARIABLES = /(\.((ba|z)?sh|slurm|sbatch|pbs|mk|ya?ml)|[Mm]akefile)$|^#!.*sh\b/;
+/** Only `${NAME}` reads a variable in these. */
+const SETTINGS = /\.(toml|ini|cfg|conf|properties)$/;
+const COMPILED = /^(\x7fELF|\xca\xfe\xba\xbe)/;
 /** A script that a shell reads, whatever its name. */
 const SHELL_SCRIPT = /(?<=\b(?:(?:ba|da|z)?sh|source) +(?:-\w+ +)*)[\w.][\w./-]*/g;
 const IMPORT =
   /(?:^|[;:"'])[ \t]*(?:from +(\w+)[\w.]* +import|import +([\w., ]+))|(?:import_module|find_spec|__import__)\(["'](\w+)| -m +(\w+)/gm;
+
+const Scripts = z.object({ scripts: z.record(z.string(), z.string()) });
 
 export interface Needs {
   /** Of the job's withheld variables. */
@@ -59,14 +66,15 @@ export class UsedSources {
     const known = this.#known.get(name);
     if (known !== undefined) return known;
     const { command = '', withheldVariables = [] } = this.#origin;
-    const text = name === '' ? command : this.#textOf(name);
-    const mentioned = withheldVariables.filter((variable) => /^\w+$/.test(variable) && text.includes(variable));
+    const isPackage = path.posix.basename(name) === 'package.json';
+    const text = name === '' ? command : isPackage ? scriptsNamedBy(command, this.#textOf(name)) : this.#textOf(name);
+    const searched = text.includes('BaseSettings') ? text.toUpperCase() : text;
+    const mentioned = withheldVariables.filter((variable) => /^\w+$/.test(variable) && searched.includes(variable));
     // A command may set a variable for the script that it starts.
     const unset = mentioned.filter((variable) => !new RegExp(String.raw`\b${variable}=(?!["']?\$\{?${variable}\b)`).test(command));
     const firstLine = text.slice(0, 200).split('\n', 1).join('');
     const expands = this.#scripts.includes(name) || [name, firstLine].some((each) => EXPANDS_VARIABLES.test(each));
-    const variables =
-      name === '' ? unset.filter((variable) => new RegExp(String.raw`\b${variable}\b`).test(text)) : variablesReadBy(text, unset, expands);
+    const variables = name === '' || isPackage ? unset.filter((each) => hasWord(text, each)) : variablesReadBy(name, text, unset, expands);
     const isPython = name === '' || name.endsWith('.py') || /^#!.*python/.test(firstLine);
     const needs = { variables, modules: isPython ? modulesImportedBy(text) : [] };
     this.#known.set(name, needs);
@@ -103,16 +111,39 @@ function modulesImportedBy(text: string): string[] {
   return lists.flatMap((list) => list.split(',')).flatMap((each) => /\w+/.exec(each)?.[0] ?? []);
 }
 
-function variablesReadBy(text: string, mentioned: readonly string[], expands: boolean): string[] {
+const hasWord = (text: string, word: string): boolean => new RegExp(String.raw`\b${word}\b`).test(text);
+
+/** The scripts of a package.json that this command starts, directly or through each other. */
+function scriptsNamedBy(command: string, json: string): string {
+  const scripts = Object.entries(ifPossible(() => Scripts.parse(JSON.parse(json)).scripts) ?? {});
+  const started = /\b(p?npm|yarn|bun)\b|--run\b/.test(command) ? [command] : [];
+  for (const text of started) {
+    const words = new Set(text.match(/[\w:.-]+/g));
+    const named = scripts.filter(([name]) => words.has(name) || words.has(name.replace(/^(pre|post)/, '')));
+    started.push(...named.map(([, script]) => script).filter((script) => !started.includes(script)));
+  }
+  return started.slice(1).join('\n');
+}
+
+function variablesReadBy(name: string, text: string, mentioned: readonly string[], expands: boolean): string[] {
   if (mentioned.length === 0) return [];
-  if (text.startsWith('\x7fELF')) return text.includes('getenv\0') ? mentioned.filter((variable) => text.includes(`\0${variable}\0`)) : [];
-  const code = withoutComments(text);
+  const has = (pattern: string, flags?: string): boolean => new RegExp(pattern, flags).test(code);
+  const code = COMPILED.test(text) ? text : withoutComments(text);
+  // Go and Rust join their strings. An installed tool knows many variables, so only a C string counts there.
+  if (COMPILED.test(text))
+    return mentioned.filter((variable) =>
+      name.startsWith('../') ? has('getenv\0') && has(`\0${variable}\0`) : has(`(?<!_)${variable}(?!_)`),
+    );
+  if (SETTINGS.test(name)) return mentioned.filter((variable) => has(String.raw`(\$\{\??|env:)${variable}\b`));
   const read = new Set(USES_ENVIRONMENT.test(code) ? code.match(VARIABLE_READ) : []);
-  return mentioned.filter((variable) => read.has(variable) || (expands && isExpanded(variable, code)));
+  // A library may get the name as an argument, or take it from a field of pydantic's settings.
+  const isNamed = (variable: string): boolean =>
+    has(String.raw`(?<![\w\])]\[)["']${variable}["',]`) || (has('BaseSettings') && has(String.raw`^ +${variable} *:`, 'im'));
+  return mentioned.filter((variable) => read.has(variable) || isNamed(variable) || (expands && isExpanded(variable, code)));
 }
 
 /** A script that assigns the variable without using its old value does not depend on the environment. */
 function isExpanded(variable: string, script: string): boolean {
-  const use = String.raw`(\$[{(]?#?|printenv +)${variable}\b`;
+  const use = String.raw`(\$[{(]?#?|(printenv|ifn?def|origin|-v) +)${variable}\b`;
   return new RegExp(use).test(script) && !new RegExp(String.raw`^(export )?${variable} *:?=(?!.*${use})`, 'm').test(script);
 }

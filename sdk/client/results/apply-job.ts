@@ -5,6 +5,7 @@ import type { JobWatchRecord } from '#contract/agent/watch-record.ts';
 import { isOver } from '#contract/api/job-status.ts';
 import type { JobSummary } from '#contract/api/live.ts';
 import { shardLabel, type ShardReport, unverifiedTest } from '#contract/api/shard-reports.ts';
+import { followLinks } from '#contract/data/input-links.ts';
 import { CAPTURED_ROOT, OUTER_OUTPUTS } from '#contract/environments/capture.ts';
 import { ABSENT, type Change, filesOf, FOLDER, type Item, versionOf } from '#contract/exec/workspace.ts';
 import { ifPossible } from '#runtime/errors.ts';
@@ -70,13 +71,14 @@ export async function applyJob(client: GridClient, job: JobSummary, folder: stri
     for await (const page of shardReportsOf(client, job, signal)) {
       const { files } = await staging.add(page, outputOpener(client, job.id, signal), { signal });
       for (const [n, { shard, input, attachment, inheritedFrom, beforeChange }] of page.entries()) {
-        const { entries = [], deleted = [] } = files[n]?.files ?? {};
-        if (entries.length + deleted.length === 0) continue;
+        const { entries: named = [], deleted = [] } = files[n]?.files ?? {};
+        if (named.length + deleted.length === 0) continue;
         // An inherited result must not replace a file that the user has edited since the earlier job.
         const source = (beforeChange && inheritedFrom) ?? job.id;
         const inputsOfShard = inputs.get(source) ?? (await inputsOf(client, source, signal));
         inputs.set(source, inputsOfShard);
         const inputAt = await inputsOfShard.of(shard, origin?.root ?? folder);
+        const entries = atRealPaths(named, inputAt);
         const isUnedited = (path: string): boolean =>
           timeOf(folder, path) <= (recallOrigin(inheritedFrom ?? job.id)?.packedAt ?? job.submittedAt);
         const versionAt = (path: string): string =>
@@ -178,6 +180,17 @@ export async function applyJob(client: GridClient, job: JobSummary, folder: stri
     await staging.removeLarge();
     await staging.remove();
   }
+}
+
+/** An output pattern names the files behind a link of the project by the link's path. A result that replaces a link has an entry there. */
+function atRealPaths<Named extends Pick<Entry, 'path'>>(entries: readonly Named[], inputAt: (path: string) => Entry | undefined): Named[] {
+  const replaced = new Set(entries.map(({ path }) => path));
+  function targetOf(step: string): string | undefined {
+    const input = replaced.has(step.slice(1)) ? undefined : inputAt(step.slice(1));
+    return input?.type === 'link' ? input.target : undefined;
+  }
+  const moved = entries.map((entry) => ({ ...entry, path: followLinks(entry.path, targetOf)?.slice(1) || entry.path }));
+  return [...new Map(moved.map((entry) => [entry.path, entry])).values()];
 }
 
 /** No result has these deletions, and a machine's record alone must not delete a file. `root` is the folder that the job was submitted from. */

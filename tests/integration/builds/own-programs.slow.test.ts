@@ -94,6 +94,29 @@ describe('an active environment', () => {
       expect(stderr).not.toContain('warning:');
     });
 
+    it('keeps the path of an editable project outside the folder, and withholds its secrets', async () => {
+      const files = {
+        'lab/pyproject.toml': '[project]\nname = "corpgrid-test-lab"\nversion = "1"',
+        'lab/src/lab/__init__.py': 'import pathlib\nRATE = (pathlib.Path(__file__).parents[2] / "rate").exists()',
+        'lab/src/lab/local.py': `TOKEN = "ghp_${'aB3'.repeat(12)}"`,
+        'lab/rate': '',
+      };
+      const run = (code: string, flags = '') => `corpgrid run ${flags} -- python -c '${code}' || echo failed`;
+      const runs = [run('import lab; print(lab.RATE)'), run('import lab.local'), run('import lab.local', '--clean')];
+      const { stdout, stderr } = await inHome(files, [ACTIVATE, 'pip -q install -e ~/lab', ...runs].join('; '), '/var/tmp');
+      expect(stdout, stderr).toBe('True\nfailed\nfailed\n');
+      expect(stderr).toMatch(/local.py, which was withheld because it looks secret.*lab.local was not sent: it looks secret/s);
+    });
+
+    it('has the variables that lead into it, and the user’s own files there', async () => {
+      const setUp = 'mkdir -p ~/venv/share/db; echo 7 > ~/venv/share/db/n; export DB=~/venv/share/db WORKER=~/venv/bin/python';
+      const runs = ['python -V >&2; $WORKER tax.py', 'python -V >&2; cat $DB/n || echo none'].map(
+        (each) => `corpgrid run -- sh -c '${each}'`,
+      );
+      const { stdout, stderr } = await inHome(TAX, [ACTIVATE, setUp, ...runs].join('; '), '/var/tmp');
+      expect(stdout, stderr).toBe('119\n7\n');
+    });
+
     it('adds nothing to the project, also after a repair', async () => {
       const files = {
         n: '7',

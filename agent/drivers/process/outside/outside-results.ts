@@ -15,6 +15,7 @@ import type { BorrowedSandbox } from '../sandbox-pool.ts';
 import { writesBehindLinks } from './linked-writes.ts';
 import { leadsToUser, outerWrites } from './outer-writes.ts';
 import { resultsInTmp } from './results-in-tmp.ts';
+import { sharedLinksOf } from './shared-links.ts';
 
 /** Finds the results that a successful command has left outside its working directory. */
 
@@ -64,10 +65,14 @@ export async function lostResults(
   const { tree, captured, shared } = borrowed;
   const { outside, seenAs = [] } = tree.files();
   if (outside === undefined || captured === undefined) return null;
+  const isLink = (link: string): boolean =>
+    ifPossible(() => lstatSync(tree.files().workdir + link.slice(captured.view.workdir.length)).isSymbolicLink()) === true;
+  const sharedEnds = [...sharedLinksOf(captured).ends];
+  const collectedEnds = [...new Set(sharedEnds.flatMap(([link, end]) => (isLink(link) ? end : [])))];
   let movedByName: Map<string, WorkEntry[]> | undefined;
   function isInput(location: string, stats: Stats): boolean {
     const { size, mtimeMs } = stats;
-    if (isLinkedInput(borrowed, location)) return true;
+    if (isLinkedInput(borrowed, location) || collectedEnds.some((end) => leadsToUser([location], end))) return true;
     const original = captured?.plan.entries.get(location.slice(1));
     // The sandbox has links of its own in the root, and gives those of an image the default time.
     if (stats.isSymbolicLink())
@@ -84,7 +89,7 @@ export async function lostResults(
   const { scope, hasOuterOutputs } = captured.view;
   const linked = await writesBehindLinks(tree.files(), captured, isInput, outputs);
   // A folder in /tmp is not temporary if the shard's own files are in it. A hidden one may have the caches of other programs.
-  const ends = [...(borrowed.linked?.outerTargets.values() ?? [])].filter((end) => !end.includes('/.'));
+  const ends = [...(borrowed.linked?.outerTargets ?? []), ...sharedEnds].map(([, end]) => end).filter((end) => !end.includes('/.'));
   const names =
     linked?.locations ?? (await outerWrites(outside, isInput, [...foldersOf(borrowed), ...ends], hasOuterOutputs === true ? outputs : []));
   if (names.length === 0) return null;
@@ -108,6 +113,10 @@ export function tmpWarnings(
   const isOfCapture = (name: string): boolean =>
     tree.files().outside !== undefined &&
     (leadsToUser(foldersOf(borrowed), name.split('/', 3).join('/')) ||
+      (captured !== undefined &&
+        sharedLinksOf(captured)
+          .ends.values()
+          .some((end) => leadsToUser([name], end))) ||
       (captured?.view.hasOuterOutputs === true && declaredBy(outputs)(OUTER_OUTPUTS + name)) ||
       hasTime(
         ifPossible(() => lstatSync(`${tree.files().outside}${name}`).mtimeMs) ?? NaN,

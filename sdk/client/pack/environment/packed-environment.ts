@@ -53,6 +53,8 @@ export interface PackedEnvironment {
   readonly capture?: Capturing;
   /** The folder of the active environment that `request` reproduces. */
   readonly replaces?: string;
+  /** That environment's editable projects outside the working directory, which shards need at their own paths. */
+  readonly outerCode?: Readonly<Record<'roots' | 'files', readonly string[]>>;
   /** The libraries of `built` that have another path in a shard, and their folders. */
   readonly movedLibraries?: readonly string[];
   /** These replace the fields of the job. */

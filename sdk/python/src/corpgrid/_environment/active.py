@@ -20,8 +20,11 @@ from .own_code import OwnCode
 from .selection import Selector, pip_pin
 
 
-def describe_active(prefix: str, workdir: str | None, is_alike: bool) -> dict[str, Any]:
-    """The result is `Described` in sdk/client/installed/active-environment.ts. `is_alike`: the machines have the client's platform."""
+def describe_active(prefix: str, workdir: str | None, is_alike: bool, keeps_paths: bool = False) -> dict[str, Any]:
+    """The result is `PackageDescription` in sdk/client/installed/active-environment.ts.
+
+    `is_alike`: the machines have the client's platform. `keeps_paths`: a shard can have files outside the working directory at their paths.
+    """
     conda, problems = _conda_packages(Path(prefix), is_alike)
     if not os.path.samefile(prefix, sys.prefix):
         # A conda environment without Python.
@@ -37,7 +40,7 @@ def describe_active(prefix: str, workdir: str | None, is_alike: bool) -> dict[st
     chosen = selector.chosen
     chosen.copied |= {each for each in chosen.missing if is_alike and not each.conda and each.info.is_relative_to(sys.prefix)}
     request = package_request(selector, packages, [pip_pin(each) for each in tools], conda)
-    code, roots = _unpackaged_code(packages.values(), workdir)
+    code, outer, roots = _unpackaged_code(packages.values(), workdir, keeps_paths)
     problems |= {package.name: why for package, why in chosen.missing.items() if package not in chosen.copied}
     for package in chosen.copied:
         problems.pop((package.conda or {}).get("name", ""), None)
@@ -49,6 +52,7 @@ def describe_active(prefix: str, workdir: str | None, is_alike: bool) -> dict[st
         "files": {path: str(file.resolve()) for path, file in {**files, **_other_files(chosen.copied)}.items()},
         "scripts": {entry.name: entry.value for entry in entries if entry.group == "console_scripts"},
         "importRoots": roots,
+        "outerFiles": [str(file) for file in outer.files.values()],
     }
 
 
@@ -69,20 +73,29 @@ def _conda_packages(prefix: Path, is_alike: bool) -> tuple[list[str], dict[str, 
     return pins, problems
 
 
-def _unpackaged_code(packages: Collection[Package], workdir: str | None) -> tuple[OwnCode, list[str]]:
-    """Editable projects and modules without a package. Those in the working directory are not copied; their folders are returned."""
-    code = OwnCode(packages)
+def _unpackaged_code(packages: Collection[Package], workdir: str | None, keeps_paths: bool) -> tuple[OwnCode, OwnCode, list[str]]:
+    """Editable projects and modules without a package: those to copy, those that keep an outer path, and the folders of all that are not copied."""
+    copied, outer = OwnCode(packages), OwnCode(packages)
     sites = {Path(folder).resolve() for folder in [*site.getsitepackages(), site.getusersitepackages()]}
     editable = sorted(name for package in packages if package.is_editable for name in package.modules)
     roots: list[str] = []
+    in_place: set[str] = set()
     for name in [*(module.name for module in pkgutil.iter_modules() if module.name not in sys.stdlib_module_names), *editable]:
-        for folder in (place.parent.resolve() for place in code.own_places(name)):
+        for folder in (place.parent.resolve() for place in copied.own_places(name)):
             if workdir is not None and folder.is_relative_to(workdir) and folder not in sites:
                 roots.append(folder.relative_to(workdir).as_posix())
+                in_place.add(name)
+            elif keeps_paths and not folder.is_relative_to(Path(sys.prefix).resolve()) and folder not in sites:
+                roots.append(str(folder))
+                in_place.add(name)
+                outer.add([name])
             else:
-                code.add([name])
-    code.add_unimported()
-    return code, list(dict.fromkeys(roots))
+                copied.add([name])
+    copied.add_unimported()
+    outer.add_unimported()
+    # A copied module may import one of the others.
+    copied.files = {path: file for path, file in copied.files.items() if path.partition("/")[0].removesuffix(".py") not in in_place}
+    return copied, outer, list(dict.fromkeys(roots))
 
 
 def _other_files(packages: Iterable[Package]) -> dict[str, Path]:

@@ -118,6 +118,11 @@ describe('the variables of a plain job', () => {
     const shell = { VIRTUAL_ENV: '/v', CONDA_PREFIX: '/c', PATH: '/v/bin:/c/bin:/v2', CFLAGS: '-I/c/include' };
     expect(deactivated(shell, {}, undefined)).toEqual(shell);
     expect(deactivated(shell, {}, { replaces: '/v' })).toEqual({ CONDA_PREFIX: '/c', PATH: '/c/bin:/v2', CFLAGS: shell.CFLAGS });
+    expect(deactivated(shell, {}, { replaces: '/c' })).toEqual({
+      VIRTUAL_ENV: '/v',
+      PATH: '/v/bin:/v2',
+      CFLAGS: '-I/corpgrid/env/include',
+    });
     expect(deactivated(shell, { environment: false }, undefined)).toEqual({ PATH: '/v2' });
   });
 });

@@ -147,6 +147,13 @@ describe.runIf(process.platform === 'linux')('a plain job', () => {
     ['a.awk', 'BEGIN { print ENVIRON["API_KEY"] }'],
     ['a.jq', '$ENV.API_KEY'],
     ['../common.js', 'process.env.API_KEY'],
+    ['cli.py', '@click.option("--key", envvar="API_KEY")'],
+    ['conf.py', 'class Settings(BaseSettings):\n    api_key: str = ""'],
+    ['main.go', 'Key string `env:"API_KEY,required"`'],
+    ['package.json', '{"scripts":{"go":"npm run step","prestep":"tool $API_KEY"}}', 'npm run go'],
+    ['Makefile', 'ifdef API_KEY\nendif'],
+    ['target/app', '\x7fELF\0missingAPI_KEYfound'],
+    ['app.properties', 'key=${API_KEY:none}'],
   ])('fails for a withheld variable that %s reads', async (name, text, command) => {
     expect(await reading(name, text, command)).toMatch(/needed the variable API_KEY.*Add --env API_KEY$/);
   });
@@ -159,6 +166,9 @@ describe.runIf(process.platform === 'linux')('a plain job', () => {
     ['a.py', 'import os\nAPI_KEY = os.environ.get("OTHER")\n# os.environ["API_KEY"]'],
     ['b.py', 'print(row["API_KEY"])'],
     ['a.sh', 'API_KEY=3\necho $API_KEY'],
+    ['package.json', '{"scripts":{"go":"tool","deploy":"tool $API_KEY"}}', 'npm run go'],
+    ['pyproject.toml', 'passenv = ["API_KEY"]'],
+    ['target/app', '\x7fELF\0OTHER_API_KEY\0'],
     ['b.sh', 'echo $API_KEY', 'API_KEY=test sh b.sh'],
     ['node_modules/a/index.js', 'process.env.API_KEY'],
   ])('finds no such variable in %s', async (name, text, command) => {
