@@ -166,7 +166,7 @@ class OutputFinder {
     const links = (patterns.length === 0 ? [] : layers).flatMap(({ entries }) =>
       entries.filter((entry) => entry.type === 'link' && entry.target !== STAND_INS && this.#reaches(entry.path)),
     );
-    const names = [...(restored?.entries ?? []), ...links].map((entry) => entry.path).concat(search.captured?.ends?.shared ?? []);
+    const names = [...(restored?.entries ?? []), ...links].map((entry) => entry.path).concat([...(search.captured?.ends?.shared ?? [])]);
     this.#required = new Set(names.flatMap((name) => parentsOf(`${name}/`)));
     this.#missing = new Set(this.#literals);
   }
@@ -209,7 +209,8 @@ class OutputFinder {
     // The lower layers may have a stand-in for each other shard. An overlay marks a deleted file with a device.
     const isAllInUpper = changed !== undefined && inputs?.isWithin(changed, captured?.hidden ?? []) === true && !this.#namesPathIn(name);
     const entries = isAllInUpper ? written.filter((entry) => !entry.isCharacterDevice()) : await listFolder(location, stats);
-    const looksLikeCache = CACHE_NAMES.has(path.posix.basename(real)) || entries.some((entry) => CACHE_TAGS.has(entry.name));
+    const looksLikeCache =
+      [name, real].some((each) => CACHE_NAMES.has(path.posix.basename(each))) || entries.some((entry) => CACHE_TAGS.has(entry.name));
     const isCache = looksLikeCache && name !== '' && keepsCaches !== true && inputs?.isOwn !== true;
     // Nearly every Python program writes bytecode, which nobody misses.
     if (isCache && given.isSwept && name !== PROJECT_FOLDER && path.posix.basename(name) !== '__pycache__') this.#caches.push(name);
@@ -303,6 +304,8 @@ class OutputFinder {
     const isFollowed = isInput && isOwn && (ends.leadsOut(real) || (this.#search.patterns !== undefined && !isNamed));
     const end = isFollowed ? ends.endOf(real, target) : undefined;
     if (end !== undefined) return this.#visitEnd(place, end);
+    // The upper folder of an overlay lacks a target behind which nothing was written.
+    if (isInput && ends?.shared.has(real) === true) return;
     if (isReached && (isInput || !isWanted(place))) return this.#visitBehind(place);
     if (!isWanted(place) && !isNamed) return;
     if (isInput && (!isNamed || target === STAND_INS)) return;

@@ -27,7 +27,7 @@ export interface LinkEnd {
 /** Tells the search for outputs which links lead to a shard's own files, or to a folder of its user outside the working directory. Paths are as in `LinkEnd.real`. */
 export class LinkEnds {
   /** The job's links that lead out, by their paths in the working directory. */
-  readonly shared: readonly string[];
+  readonly shared: ReadonlySet<string>;
   readonly #links: Omit<OwnLinks, 'layer'>;
   readonly #folders: Folders;
   readonly #toRoot: string;
@@ -42,7 +42,7 @@ export class LinkEnds {
       outerTargets: new Map([...ends, ...(own?.outerTargets ?? [])]),
       realOf: (location: string) => realOf(own === undefined ? location : (own.realOf(location) ?? '/')),
     };
-    this.shared = Array.from(ends.keys(), (link) => path.relative(folders.seenAs, link));
+    this.shared = new Set(Array.from(ends.keys(), (link) => path.relative(folders.seenAs, link)));
     this.#links = links;
     this.#folders = folders;
     this.#toRoot = path.relative(folders.workdir, folders.outside);

@@ -150,6 +150,18 @@ it.for([
   expect((await shell('grep -rc "" results/out | sort')).stdout).toBe('results/out/sub/2.csv:1\nresults/out/sub/seen.csv:0\n');
 });
 
+it.for(['$FAR/w', '~/.cache/w'])('a shard may write nothing into a linked folder of outputs in %s', async (end) => {
+  const { shell } = await project(`mkdir -p ${end}; ln -s ${end} out; echo 5 > ../n`);
+  const run = await shell("corpgrid run --array 1-2 --output 'out/*.csv' -- sh -c 'test {index} = 2 || cat ../n > out/a.csv; cat ../$0' n");
+  expect([run.code, (await shell('cat results/out/a.csv')).stdout], run.stderr).toEqual([0, '5\n']);
+});
+
+it('an output behind a link that the command has changed since is not lost', async () => {
+  const { shell } = await project('mkdir $FAR/w; ln -s $FAR/w cur');
+  const run = await shell("corpgrid run -- sh -c 'echo 1 > cur/x; mkdir b; ln -sfn b cur'");
+  expect(run).toMatchObject({ code: 1, stderr: expect.stringContaining('w/x outside the working directory') });
+});
+
 it('--apply writes through a link to a folder of the project', async () => {
   const { shell } = await project('mkdir -p runs/1; ln -s runs/1 out');
   for (const flags of ['', "--output 'out/*.csv'", "--output '*/*.csv'"]) {

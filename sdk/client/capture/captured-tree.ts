@@ -67,11 +67,11 @@ export async function selectFiles(
     if (packing.isPauseDue) await packing.pause();
   }
   const unsent = placed.filter((input) => !tree.has(disk.find(input)?.real ?? input));
-  // The first upload has a folder in the place of a link that only leads to outputs. It stays if only the project counts.
-  const isEmpty = (link: string): boolean =>
-    ![...tree.files.keys()].some((file) => pathBelow(disk.find(link)?.real ?? link, file) !== null);
-  const ofOutputs = (job.outputs ?? []).flatMap((pattern) => linksTo(path.join(capture.workdir, literalStartOf(pattern)))).filter(isEmpty);
-  for (const link of [...copied, ...(capture.scope === 'project' ? ofOutputs : []), ...unsent.flatMap(linksTo)]) tree.links.delete(link);
+  // The first upload has a folder in the place of a link that leads to outputs. It stays if the link's target is not sent.
+  const isDangling = (link: string): boolean => !tree.has(disk.find(link)?.real ?? link);
+  const ofOutputs = (job.outputs ?? []).flatMap((pattern) => linksTo(path.join(capture.workdir, literalStartOf(pattern))));
+  const dangling = isCapturedInAdvance(job) ? [] : ofOutputs.filter(isDangling);
+  for (const link of [...copied, ...dangling, ...unsent.flatMap(linksTo)]) tree.links.delete(link);
   return tree;
 }
 

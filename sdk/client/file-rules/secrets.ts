@@ -38,7 +38,7 @@ const PLACEHOLDER = new RegExp(`= *["']?(${PLACEHOLDERS.map(({ source }) => sour
 const NPM_SWITCH = /^([a-z-]+ *= *(true|false)|[#;][a-z ,.-]*)? *$/i;
 /** A long word with a letter and a digit. */
 const KEY_LIKE = /(?=[\w+/=-]{0,15}\d)(?=[\w+/=-]{0,15}[a-z])[\w+/=-]{16}/i;
-const TEXT_ASSIGNMENT = /\b(\w{1,100})["']? *(?:[=:]|<-|=>) *(["'][^"'\n]+["'])/g;
+const TEXT_ASSIGNMENT = new RegExp(sharedPattern('textAssignment'), 'g');
 const SETTING_MARKS = [':', '=', '<'];
 
 /** Whether a file may be secret by its path alone, for callers that do not inspect its contents. */

@@ -1,4 +1,4 @@
-import { lstatSync, type Stats } from 'node:fs';
+import { lstatSync, readlinkSync, type Stats } from 'node:fs';
 import path from 'node:path';
 
 import { hasTime, type Observed, type WorkEntry } from '#agent/sandbox/process-tree.ts';
@@ -65,10 +65,10 @@ export async function lostResults(
   const { tree, captured, shared } = borrowed;
   const { outside, seenAs = [] } = tree.files();
   if (outside === undefined || captured === undefined) return null;
-  const isLink = (link: string): boolean =>
-    ifPossible(() => lstatSync(tree.files().workdir + link.slice(captured.view.workdir.length)).isSymbolicLink()) === true;
-  const sharedEnds = [...sharedLinksOf(captured).ends];
-  const collectedEnds = [...new Set(sharedEnds.flatMap(([link, end]) => (isLink(link) ? end : [])))];
+  const { ends: sharedEnds, targetOf } = sharedLinksOf(captured);
+  const isKept = (link: string): boolean =>
+    ifPossible(() => readlinkSync(tree.files().workdir + link.slice(captured.view.workdir.length))) === targetOf(link);
+  const collectedEnds = [...new Set([...sharedEnds].flatMap(([link, end]) => (isKept(link) ? end : [])))];
   let movedByName: Map<string, WorkEntry[]> | undefined;
   function isInput(location: string, stats: Stats): boolean {
     const { size, mtimeMs } = stats;

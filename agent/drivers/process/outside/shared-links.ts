@@ -8,6 +8,7 @@ import { leadsToUser } from './outer-writes.ts';
 interface SharedLinks {
   /** By the path of each link: where it ends. What a command writes there is its output, under the link's path. */
   readonly ends: ReadonlyMap<string, string>;
+  readonly targetOf: (link: string) => string | undefined;
   readonly realOf: (location: string) => string | undefined;
 }
 
@@ -30,5 +31,5 @@ export function sharedLinksOf({ links, plan, view: { workdir, home } }: Captured
     !isSystemPath(end) &&
     !belongsToMachine(end);
   const ends = Array.from(targets.keys(), (link) => [link, realOf(link) ?? '/'] as const);
-  return { ends: new Map(ends.filter(([, end]) => isOfUser(end))), realOf };
+  return { ends: new Map(ends.filter(([, end]) => isOfUser(end))), targetOf, realOf };
 }

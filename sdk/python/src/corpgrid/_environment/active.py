@@ -13,6 +13,7 @@ from importlib.metadata import PathDistribution
 from pathlib import Path
 from typing import Any
 
+from .._file_patterns import shared_pattern
 from . import files_of, package_request
 from .installed import Package, conda_records, installed_packages
 from .origin import conda_name, private_reason
@@ -85,7 +86,7 @@ def _unpackaged_code(packages: Collection[Package], workdir: str | None, keeps_p
             if workdir is not None and folder.is_relative_to(workdir) and folder not in sites:
                 roots.append(folder.relative_to(workdir).as_posix())
                 in_place.add(name)
-            elif keeps_paths and not folder.is_relative_to(Path(sys.prefix).resolve()) and folder not in sites:
+            elif keeps_paths and name != "corpgrid" and folder not in sites and _is_compared(folder):
                 roots.append(str(folder))
                 in_place.add(name)
                 outer.add([name])
@@ -96,6 +97,12 @@ def _unpackaged_code(packages: Collection[Package], workdir: str | None, keeps_p
     # A copied module may import one of the others.
     copied.files = {path: file for path, file in copied.files.items() if path.partition("/")[0].removesuffix(".py") not in in_place}
     return copied, outer, list(dict.fromkeys(roots))
+
+
+def _is_compared(folder: Path) -> bool:
+    """Whether a shard of `run` must get the user's answers for it. See `counts` in sdk/client/missed/counted-paths.ts."""
+    is_installed = folder.is_relative_to(Path(sys.prefix).resolve()) or shared_pattern("systemPath").search(str(folder))
+    return not is_installed and ".cache" not in folder.parts
 
 
 def _other_files(packages: Iterable[Package]) -> dict[str, Path]:

@@ -22,6 +22,8 @@ def has_secret_content(file: Path) -> bool:
         start = opened.read(16 * 2**10).decode(errors="replace")
     if shared_pattern("privateKey").search(start) or ("\0" not in start and shared_pattern("accessToken").search(start)):
         return True
+    if shared_pattern("secretCode").search(file.name):
+        return any(shared_pattern("secretSetting").search("=".join(pair)) for pair in shared_pattern("textAssignment").findall(start))
     settings = re.sub(r"(?m)^[ \t]*#.*", "", start)
     return bool(shared_pattern("settingsFile").search(file.name) and shared_pattern("secretSetting").search(settings))
 
