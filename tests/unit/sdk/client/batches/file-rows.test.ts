@@ -1,0 +1,32 @@
+import { expect, it } from 'vitest';
+
+import { fakeGrid } from '#tests/support/fake-batch-grid.ts';
+
+const PROSE = 'Open Settings and click Reset.\n';
+
+it.each([
+  ['password-reset.txt', PROSE],
+  ['secret-santa.txt', 'Secret Santa\r\n\r\nBudget: $20\r\nEveryone draws a name on the 1st of\r\nDecember, and brings a gift.\r\n'],
+  ['passwords/help.txt', `${PROSE}Then follow the link in the message.\nhttps://example.org/help\n`],
+  ['api-keys.txt', '設定を開いて、リセットをクリックします。\n'],
+])('the prose of %s is not withheld for a word in its path', async (name, text) => {
+  expect((await fakeGrid().run({ [`kb/${name}`]: text }, { each: ['kb'] })).failures).toEqual([]);
+});
+
+it.each([
+  ['passwords.txt', 'ann: pw\nbob: pw\n'],
+  ['passwords.txt', `${PROSE.repeat(3)}admin: swordfish\r\n`],
+  ['passwords.txt', 'The router accepts hunter2 as the password.\n'],
+  ['token.txt', 'abcdefghijklmnop\n'],
+  ['secret.txt', 'correct horse battery staple\n'],
+  ['secret-codes.txt', `Keep these codes safe.\n${'4839 2011\n'.repeat(8)}`],
+  ['password-reset.txt', `${PROSE.repeat(9)}-----BEGIN RSA PRIVATE KEY-----\n${'MIIEow'.repeat(11)}\n`],
+  ['notes.txt', `${PROSE.repeat(9)}Then open postgres://ann:swordfish@db/main again.\n`],
+  ['prod.env', `# ${PROSE}DB_PASSWORD=x\n`],
+  ['secrets.yaml', `note: ${PROSE}`],
+])('%s with %j is withheld', async (name, text) => {
+  const grid = fakeGrid();
+  const { failures } = await grid.run({ [`kb/${name}`]: text }, { each: ['kb'] });
+  expect(failures).toEqual([{ where: `kb/${name}`, reason: expect.stringContaining('looks secret') }]);
+  expect(grid.files).toEqual([]);
+});
