@@ -12,7 +12,7 @@ export interface ModelObject {
   /** Seconds since 1970 when the grid first saw the model. */
   readonly created: number;
   readonly owned_by: string;
-  /** Changes with the model's file, and with the settings that influence its answers. */
+  /** Changes with the model's file, and with the settings that influence its answers at temperature 0. */
   readonly fingerprint: string;
   /** False if the grid does not provide the weights. They may then change while the fingerprint stays the same. */
   readonly weights_identified: boolean;
@@ -29,7 +29,9 @@ export function fingerprintOf(found: Pick<FoundModel, 'model' | 'settings' | 'de
   const { model, settings, definition = model.sha256 } = found;
   const { kvCache, sampling, system, effort, template, templateVariables } = settings;
   const truncatedAt = settings.truncate && model.contextSize;
-  const traits = { model: definition, kvCache, sampling, system, effort, template, templateVariables, truncatedAt };
+  // The other fields of sampling do not change an answer at temperature 0.
+  const penalties = [sampling?.frequencyPenalty, sampling?.presencePenalty, sampling?.repetitionPenalty];
+  const traits = { model: definition, kvCache, penalties, system, effort, template, templateVariables, truncatedAt };
   return sha256Hex(Buffer.from(JSON.stringify(traits))).slice(0, 16);
 }
 
