@@ -5,7 +5,8 @@ import { counted } from '../pack/amounts.ts';
 
 /** Describes the state of batches. */
 
-const QUIET_MS = 60_000;
+/** After this long without an answer, the line names the refusal of a request, or else replaces an estimate that has passed. */
+const QUIET_MS = { refused: 5_000, unexplained: 60_000 };
 
 /** Why a batch has failed as a whole, as for invalid lines. */
 export function problemLines({ errors }: Batch): string[] {
@@ -21,24 +22,23 @@ export function hasEnded({ status }: Batch): boolean {
 /** Returns a function that describes the progress of batches. The time left comes from their rate since the first answers that it saw. */
 export function progressMeter(now: () => number = Date.now): (batches: readonly Batch[]) => string {
   let first: { readonly at: number; readonly done: number } | undefined;
-  let left = '';
-  let seen = 0;
-  const startedAt = now();
+  let last = { at: now(), done: 0 };
   return (batches) => {
     const sum = (name: keyof Batch['request_counts']): number => batches.reduce((all, batch) => all + batch.request_counts[name], 0);
     const total = sum('total');
     if (total === 0) return 'waiting for the grid to read the requests';
     const failed = sum('failed');
     const done = sum('completed') + failed;
+    // The estimate changes only with an answer, because an unchanged line is not repeated in a log.
+    if (done !== last.done) last = { at: now(), done };
     // The time before the first answer includes the loading of the model.
-    if (done > failed) first ??= { at: now(), done };
-    else if (now() - startedAt >= QUIET_MS) left = '; `corpgrid models` shows whether the model is ready';
-    if (done > failed && done === first?.done) left = '';
-    // An unchanged line is not repeated in a log.
-    if (first !== undefined && done > first.done && done !== seen)
-      left = `, about ${roughDuration(Math.ceil(((total - done) * (now() - first.at)) / (done - first.done) / 1_000))} left`;
-    seen = done;
-    const rest = batches.every(hasEnded) || done === total ? '' : left;
-    return `${done - failed} of ${counted(total, 'request')} answered${failed === 0 ? '' : `, ${failed} failed`}${rest}`;
+    if (done > failed) first ??= last;
+    const line = `${done - failed} of ${counted(total, 'request')} answered${failed === 0 ? '' : `, ${failed} failed`}`;
+    if (batches.every(hasEnded) || done === total) return line;
+    const leftMs = first === undefined || done <= first.done ? 0 : ((total - done) * (last.at - first.at)) / (done - first.done);
+    const [reason] = batches.flatMap((batch) => batch.retry_reason ?? []);
+    if (reason !== undefined && now() - last.at >= QUIET_MS.refused) return `${line}; the grid retries after: ${reason}`;
+    if (now() - last.at >= Math.max(QUIET_MS.unexplained, leftMs)) return `${line}; \`corpgrid models\` shows whether the model is ready`;
+    return leftMs === 0 ? line : `${line}, about ${roughDuration(Math.ceil(leftMs / 1_000))} left`;
   };
 }

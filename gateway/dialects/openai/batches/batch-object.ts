@@ -45,6 +45,8 @@ export const BatchObject = z.object({
   cancelled_at: Time,
   request_counts: z.object({ total: z.number(), completed: z.number(), failed: z.number() }),
   metadata: z.record(z.string(), z.string()).nullable(),
+  /** The refusal of a request that the running batch still tries again. */
+  retry_reason: z.string().optional(),
   /** The usage of the responses in the output file. */
   usage: BatchUsage.optional(),
 });

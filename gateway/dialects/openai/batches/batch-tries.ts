@@ -10,7 +10,7 @@ const UNAVAILABLE_BACKOFF = { minMs: 1_000, maxMs: 15_000 };
 
 /** Refusals that the line did not cause: no device has the model or capacity for it, or a dependency is unavailable. */
 const UNAVAILABLE_CODES: ReadonlySet<string | null | undefined> = new Set(['unreachable', 'rate_limit_exceeded', 'database']);
-const Refused = z.object({ error: z.object({ code: z.string().nullable() }) });
+const Refused = z.object({ error: z.object({ code: z.string().nullable(), message: z.string().optional() }) });
 
 export interface LineResponse {
   readonly status: number;
@@ -23,6 +23,8 @@ export interface LineResponse {
 export class LineTries {
   #failed = 0;
   #unavailable = 0;
+  /** The message of the latest refusal. */
+  reason: string | undefined;
 
   /**
    * The delay before the next try in milliseconds, or null if this response is final.
@@ -31,9 +33,11 @@ export class LineTries {
    */
   pauseAfter({ status, body, limitedMs }: LineResponse, mayCome: boolean, random: () => number): number | null {
     if (status === 200) return null;
+    const { code, message } = Refused.safeParse(body).data?.error ?? {};
+    this.reason = message?.replaceAll(/\s+/g, ' ').slice(0, 300);
     // Jitter spreads the retries of lines that were refused together.
     if (limitedMs !== undefined) return Math.min(MAX_RATE_LIMIT_WAIT_MS, limitedMs * (1 + random()));
-    const isUnavailable = status === 404 ? mayCome : UNAVAILABLE_CODES.has(Refused.safeParse(body).data?.error.code);
+    const isUnavailable = status === 404 ? mayCome : UNAVAILABLE_CODES.has(code);
     if (isUnavailable) return backoffMs(++this.#unavailable, UNAVAILABLE_BACKOFF);
     if ((status !== 429 && status !== 503) || ++this.#failed === MAX_FAILED_TRIES) return null;
     return backoffMs(this.#failed, { minMs: 1_000, maxMs: Infinity });

@@ -173,7 +173,7 @@ export class Batches {
       return running.guard.step(() => this.#finish(row, running, null));
     }
     const write = async (results: readonly BatchResultRow[]): Promise<void> => {
-      await services.retrying(() => store.recordBatchResults(row.id, results));
+      if (results.length > 0) await services.retrying(() => store.recordBatchResults(row.id, results));
       // Other coordinators report the batch's progress from the store.
       if (!running.isHandedOver) await this.#save(row, running.batch);
     };

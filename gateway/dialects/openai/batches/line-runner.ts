@@ -50,6 +50,8 @@ export class LineRunner {
   readonly #unwritten: BatchResultRow[] = [];
   /** By the lines that each running lane has left. */
   readonly #lanes = new Map<number[], Promise<void>>();
+  /** The tries of the lines that wait for another one. */
+  readonly #retried = new Set<LineTries>();
   /** The existing models that lines have named. */
   readonly #models = new Set<string>();
   /** After a probation, the lines that may have been in flight run in `MIN_LANES`, so that the next crash is among the first open lines. */
@@ -84,6 +86,7 @@ export class LineRunner {
     }
     await Promise.all(this.#lanes.values());
     if (this.#failure !== undefined) throw this.#failure.error;
+    this.#retried.clear();
     await this.#write();
   }
 
@@ -163,6 +166,7 @@ export class LineRunner {
       if (answer.status === 200) running.models.add(model);
       const isAwaited = host.clock.now() < running.reconnectDeadline && isInScope(by.models, String(model));
       const pause = tries.pauseAfter(answer, running.models.has(model) || isAwaited, () => host.random());
+      this.#retried[pause === null ? 'delete' : 'add'](tries);
       if (pause !== null) return pause;
       const { status, body, headers, device, signs } = answer;
       const { seenAt, stoppedAt, ...instance } = signs?.instance ?? {};
@@ -221,6 +225,10 @@ export class LineRunner {
   }
 
   async #write(): Promise<void> {
-    if (this.#unwritten.length > 0) await this.#options.write(this.#unwritten.splice(0));
+    const { running, write } = this.#options;
+    const [tries] = this.#retried;
+    if (this.#unwritten.length === 0 && tries?.reason === running.batch.retry_reason) return;
+    running.batch = { ...running.batch, retry_reason: tries?.reason };
+    await write(this.#unwritten.splice(0));
   }
 }

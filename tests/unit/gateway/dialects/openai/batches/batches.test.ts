@@ -319,9 +319,11 @@ describe('a batch', () => {
     void one.batches.hold();
     await host.advance(6_000);
     expect([(await shown('batch_1')).status, (await shown('batch_2')).status]).toEqual(['in_progress', 'completed']);
+    expect((await shown('batch_1')).retry_reason).toContain('no connected device offers it');
     asked.length = 0;
     refuse(null);
     await host.advance(60_000);
+    expect(await shown('batch_1')).not.toHaveProperty('retry_reason');
     expect(await shown('batch_1')).toMatchObject({ status: 'completed', request_counts: { total: 40, completed: 40, failed: 0 } });
     expect(asked.toSorted((a, b) => Number(a) - Number(b))).toEqual(Array.from({ length: 40 }, (_, n) => `${n}`));
     one.batches.close();
