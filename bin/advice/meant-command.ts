@@ -74,6 +74,8 @@ export function refuseNoun(command: Command): void {
 
 /** Commander's error text, with the line that the user probably meant in place of Commander's own guess. */
 export function withMeantCommand(error: string, program: Command): string {
+  if (error.startsWith('error: too many arguments') && program.args.includes('--each'))
+    return shown(`${error}  put quotes around a pattern of --each, so that your shell leaves it alone\n`);
   const isNearMiss =
     /^error: (unknown command|too many arguments)/.test(error) || (program.args[0] === 'log' && error.startsWith('error: unknown option'));
   const words = isNearMiss ? meantWords(program) : undefined;

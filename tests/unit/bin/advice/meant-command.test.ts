@@ -52,6 +52,10 @@ describe('a near miss of a command', () => {
   });
 });
 
+it('advises quotes for a pattern that the shell has expanded', async () => {
+  expect(await outputOf('batches run --model m --each a.txt b.txt c.txt')).toContain('put quotes around a pattern of --each');
+});
+
 it('begins the help with the everyday commands, and that of run with its examples', async () => {
   expect(await outputOf('--help')).toMatch(/^Everyday commands:\n( {2}\w.*\n){5}\nExample.*\n {2}corpgrid run /);
   expect(await outputOf('run --help')).toMatch(/^Examples:\n {2}corpgrid run /);
