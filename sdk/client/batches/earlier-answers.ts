@@ -64,6 +64,7 @@ export async function readEarlier(
   }
 
   async function read(source: Batch): Promise<void> {
+    if (!hasEnded(source) && source.metadata?.['truncated_at'] !== plan.metadata.truncated_at) return;
     const joinable = hasEnded(source) ? null : await retried(host, () => readRunning(source)).catch(nullIfNotFound);
     if (joinable !== null) return void running.push(joinable);
     // A batch that has ended since has lost its input.
@@ -71,7 +72,7 @@ export async function readEarlier(
     await retried(host, () => answers.collect(batch, 'earlier'));
   }
 
-  const isAllKept = [...stored.answers.keys()].every((id) => requests.has(id));
+  const isAllKept = [...stored.answers].every(([id, answer]) => answers.accepts(id, answer));
   for (const source of sourcesOf(plan, listed)) {
     if (source === 'stored') answers.addStored(stored);
     else if (isAllKept && stored.batches.includes(source.id)) answers.collected.add(source.id);

@@ -72,6 +72,7 @@ export async function planTable(host: TableHost, packing: Packing, given: TableF
     model: model.id,
     name: name.slice(0, 200),
     card: JSON.stringify({ kind, fingerprint, context_length: context }),
+    ...(given.truncate === true && { truncated_at: String(context) }),
   };
   const fillerOf = rowFiller(table, flags, questions);
   return new TableRun(host, {
@@ -85,6 +86,5 @@ export async function planTable(host: TableHost, packing: Packing, given: TableF
     sameWeights: sameWeights || mixedWeights,
     mixedWeights,
     askAgain,
-    truncatedAt: given.truncate === true ? context : null,
   });
 }

@@ -4,7 +4,6 @@ import { logitOf } from '#contract/inference/relevance.ts';
 import { resolverOf } from '#contract/jobs/placeholders.ts';
 import { isRecord, parseJson } from '#contract/json-value.ts';
 import { parseSpelled } from '#contract/spelled-json.ts';
-import { nearest } from '#contract/unknown-fields.ts';
 import { ifPossible } from '#runtime/errors.ts';
 
 import { BATCH_ENDPOINTS, type CallableModel } from '../api/models.ts';
@@ -43,25 +42,23 @@ export interface Question {
 export interface Questions {
   readonly endpoint: string;
   readonly all: readonly Question[];
-  /** The other fields of each request. An answer stays valid if they change. */
-  readonly limits: { readonly max_tokens?: number };
+  /** The other fields of each request. They are no part of its id. */
+  readonly limits: { readonly max_tokens?: number; readonly truncate?: true | undefined };
 }
 
 /** The code of a failure that more tokens may fix. */
 export const CUT = 'cut';
 export const DEFAULT_MAX_TOKENS = 1024;
 export const DEFAULT_COLUMN = 'answer';
-/** Other text between braces, such as an example of JSON, stays as it is, unless it resembles a placeholder. */
-const NAME = /^[\p{L}\p{N}_][^":,]*$/u;
-/** As in `{Price:.2f}` and `{row["Text"]}`. */
-const PYTHON_FIELD = /^[\p{L}\p{N}_ ]+(:([.,<>^+\d]\S*|[dfs])$|\[)/u;
+/** The start of a JSON object, which may be abridged as `{...}`. Any other brace must be escaped or start a placeholder. */
+const JSON_START = /^\{(\s*("[^"\n]*"|'[^'\n]*')\s*:|[\s.…]*\})/;
 
 /**
- * An escaped character, `{{name}}`, `{name}`, or any other `{{`. Doubling cannot be the escape, because nested JSON ends with `}}`. A prompt
- * is no shell script, so `${price}` is a dollar sign and a placeholder.
+ * An escaped character, `{{name}}`, `{name}`, or any other `{` or `{{`. Doubling cannot be the escape, because nested JSON ends with `}}`. A
+ * prompt is no shell script, so `${price}` is a dollar sign and a placeholder.
  */
-const BRACES = /\\([{}]|\\(?=\{))|\{\{ *([^{}\n]{1,200}?) *\}\}|\{([^{}\n]{1,200})\}|\{\{/g;
-const ESCAPING = 'JSON needs only single braces, and \\{ is a brace that starts no placeholder';
+const BRACES = /\\([{}]|\\(?=\{))|\{\{ *([^{}]+?) *\}\}|\{([^{}]+)(?<!\\)\}|\{\{?/g;
+const ESCAPING = 'JSON needs only single braces and quoted keys, and \\{ is a brace that starts no placeholder';
 
 /** `schema` is the text of a JSON Schema. @throws GridError BAD_CONFIGURATION */
 export function questionsOf({ id, kind: known }: CallableModel, flags: QuestionFlags, schema: string | undefined): Questions {
@@ -74,11 +71,12 @@ export function questionsOf({ id, kind: known }: CallableModel, flags: QuestionF
   if (kind === 'embeddings' || kind === 'rerank') {
     const flag = ask.length > 0 ? '--ask' : choices.length > 0 ? '--choices' : schema === undefined ? undefined : '--schema';
     if (flag !== undefined) throw badFlag(flag, `${id} returns numbers, and cannot answer questions`, 'choose a chat model');
-    if (kind === 'embeddings') return { endpoint: BATCH_ENDPOINTS.embeddings, all: [vectorQuestion(prompt, truncate)], limits: {} };
+    if (kind === 'embeddings') return { endpoint: BATCH_ENDPOINTS.embeddings, all: [vectorQuestion(prompt)], limits: { truncate } };
     if (query === undefined) throw badFlag('--query', `${id} is a reranker, and needs a query`, 'give the text to compare each row with');
     if (prompt === '') throw badFlag('--prompt', 'a reranker needs the text to score', 'give its placeholder, such as {Text}');
-    const body: Question['body'] = (fill) => ({ query: fill(query), documents: [fill(prompt)], truncate });
-    return { endpoint: BATCH_ENDPOINTS.rerank, all: [{ columns: ['score'], body, cells: (text) => [{ text, json: text }] }], limits: {} };
+    const body: Question['body'] = (fill) => ({ query: fill(query), documents: [fill(prompt)] });
+    const cells: Question['cells'] = (text) => [{ text, json: text }];
+    return { endpoint: BATCH_ENDPOINTS.rerank, all: [{ columns: ['score'], body, cells }], limits: { truncate } };
   }
   if (truncate) throw badFlag('--truncate', `${id} would lose the question at the end of a prompt`, 'omit this option');
   if (kind === 'text' && (choices.length > 0 || schema !== undefined))
@@ -161,11 +159,11 @@ function schemaQuestion(template: string, schema: unknown): Question {
   };
 }
 
-function vectorQuestion(template: string, truncate: true | undefined): Question {
+function vectorQuestion(template: string): Question {
   return {
     columns: ['embedding'],
     // A quarter of the size of the numbers as text.
-    body: (fill) => ({ input: fill(template), encoding_format: 'base64', truncate }),
+    body: (fill) => ({ input: fill(template), encoding_format: 'base64' }),
     cells(answer) {
       const text = JSON.stringify([...new Float32Array(Uint8Array.from(Buffer.from(answer, 'base64')).buffer)]);
       return [{ text, json: text }];
@@ -215,10 +213,10 @@ export function rowFiller(
   const named = [...new Set(names)].filter((name) => name !== '').map((name) => `{${name}}`);
   const orTable = labels.length > 0 ? '; if the file is a table, give it as --csv, or say so in the form' : '';
   const fix = `write one of ${listed(named, 20)}${orTable}`;
-  const unusual = names.filter((name) => name !== '' && !NAME.test(name));
-  const isName = (name: string): boolean => NAME.test(name.trim()) || PYTHON_FIELD.test(name) || nearest(name, unusual) !== undefined;
-  for (const [whole, escaped, doubled, single] of bracesOf(flags)) {
-    if (escaped === undefined && positionOf(doubled ?? single ?? whole) < 0 && (single === undefined || isName(single)))
+  // Beside a column whose name starts like JSON, an example could be a mistyped placeholder.
+  const allowsJson = !names.some((name) => JSON_START.test(`{${name}`));
+  for (const { 0: whole, 1: escaped, 2: doubled, 3: single, input, index } of bracesOf(flags)) {
+    if (escaped === undefined && positionOf(doubled ?? single ?? whole) < 0 && !(allowsJson && JSON_START.test(input.slice(index))))
       throw badFlag('--prompt', `${whole} is not a placeholder of this table`, `${fix}. ${ESCAPING}`);
     const name = names[positionOf(doubled ?? single ?? whole)];
     if (name !== undefined && names.indexOf(name) !== names.lastIndexOf(name))

@@ -2,8 +2,8 @@ import type { Batch } from '../api/models.ts';
 import type { GridApi } from '../grid-api.ts';
 import { hasEnded } from './progress.ts';
 import { answerOf, type Question, type Questions } from './questions.ts';
-import { type Failure, failureOf, linesOfFile, type ResponseLine, type ServerSigns, type WeightSigns } from './responses.ts';
-import type { StoredAnswers, TablePlan } from './table-plan.ts';
+import { type Failure, failureOf, linesOfFile, type ResponseLine, type ServerSigns } from './responses.ts';
+import type { StoredAnswer, StoredAnswers, TablePlan } from './table-plan.ts';
 import { differenceIn, type Doubt, lastingSigns, restartIn } from './weight-doubts.ts';
 
 export type Problem = Omit<Failure, 'where'>;
@@ -14,11 +14,7 @@ export type Requests = ReadonlyMap<string, readonly [row: number, question: Ques
 /** What a server has reported about its weights. Undefined agrees with any value. */
 type Weights = StoredAnswers['weights'];
 
-/** What the server has shown with an answer. */
-interface Origin {
-  readonly weights: Weights;
-  readonly signs: WeightSigns | undefined;
-}
+type Origin = Omit<StoredAnswer, 'text'> & { readonly weights: Weights };
 
 const CHANGED = { reason: 'the model or its settings were changed during the run' };
 
@@ -52,13 +48,19 @@ export class TableAnswers {
     this.weights = plan.model.listed_weights;
   }
 
-  signsOf(id: string): WeightSigns | undefined {
-    return this.#origins.get(id)?.signs;
+  originOf(id: string): Omit<StoredAnswer, 'text'> {
+    const { signs, truncatedAt } = this.#origins.get(id) ?? {};
+    return { signs, truncatedAt };
+  }
+
+  /** The answer to a whole text is valid in any run, and one to a possibly truncated text only in a run that truncates alike. */
+  accepts(id: string, { truncatedAt }: Omit<StoredAnswer, 'text'>): boolean {
+    return this.#requests.has(id) && (truncatedAt === undefined || truncatedAt === this.#plan.metadata.truncated_at);
   }
 
   addStored({ answers, weights }: StoredAnswers): void {
-    const usable = [...answers].filter(([id]) => this.#requests.has(id) && !this.texts.has(id));
-    for (const [id, { text, signs }] of usable) this.#add(id, text, { weights, signs });
+    const usable = [...answers].filter(([id, answer]) => this.accepts(id, answer) && !this.texts.has(id));
+    for (const [id, { text, ...origin }] of usable) this.#add(id, text, { weights, ...origin });
     if (usable.length > 0) this.weights ??= weights;
   }
 
@@ -71,7 +73,8 @@ export class TableAnswers {
   async collect(batch: Batch, age: 'earlier' | 'this run', only?: ReadonlySet<string>): Promise<void> {
     const { model, questions } = this.#plan;
     const ids: string[] = [];
-    const isUsable = (id: string): boolean => only?.has(id) ?? true;
+    const truncatedAt = batch.metadata?.['truncated_at'];
+    const isUsable = (id: string): boolean => this.accepts(id, { truncatedAt }) && (only?.has(id) ?? true);
     let latest = age === 'this run' ? this.#newestAt : this.weights === undefined ? 0 : Infinity;
     for await (const { custom_id: id, response } of linesOfFile<ResponseLine>(this.#api, batch.output_file_id)) {
       // After a return to earlier weights, their answers count again.
@@ -86,7 +89,7 @@ export class TableAnswers {
         continue;
       }
       const { model_weights: weights, model_server: server, answered_at: at = 0 } = (!model.weights_identified && response) || {};
-      this.#add(id, answer, { weights, signs: server && lastingSigns(server) });
+      this.#add(id, answer, { weights, truncatedAt, signs: server && lastingSigns(server) });
       if (weights !== undefined && at >= latest) {
         this.weights = weights;
         latest = at;
@@ -98,7 +101,7 @@ export class TableAnswers {
       ids.push(line.custom_id);
       if (isUsable(line.custom_id)) this.problems.set(line.custom_id, failureOf(line));
     }
-    if (hasEnded(batch) && batch.status !== 'failed' && ids.every((id) => this.#requests.has(id))) this.collected.add(batch.id);
+    if (hasEnded(batch) && batch.status !== 'failed' && ids.every((id) => this.accepts(id, { truncatedAt }))) this.collected.add(batch.id);
   }
 
   /** Turns the answers of other weights than the newest into problems. */
@@ -120,7 +123,7 @@ export class TableAnswers {
     const isCompared = (id: string): boolean => this.texts.has(id) && !this.doubted.has(id);
     const own = new Set(current.map(runOf));
     this.#served = this.#served.filter(({ id }) => isCompared(id));
-    let doubt = differenceIn([...this.texts.keys()].filter(isCompared).flatMap((id) => this.signsOf(id) ?? []));
+    let doubt = differenceIn([...this.texts.keys()].filter(isCompared).flatMap((id) => this.originOf(id).signs ?? []));
     for (const signs of Map.groupBy(this.#served, ({ run }) => own.has(run) || run).values()) doubt ??= restartIn(signs);
     if (doubt !== undefined) this.doubted = new Set(this.texts.keys());
     return doubt;

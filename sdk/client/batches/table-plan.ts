@@ -14,6 +14,8 @@ export interface StoredAnswer {
   readonly text: string;
   /** What its server has shown. */
   readonly signs?: WeightSigns | undefined;
+  /** The `truncated_at` of its batch. */
+  readonly truncatedAt?: string | undefined;
 }
 
 /** What a caller may keep for the next run. */
@@ -62,13 +64,12 @@ export interface TablePlan {
   readonly questions: Questions;
   readonly table: InputTable;
   readonly stored: StoredAnswers;
-  /** The context at which texts are truncated, if they are. */
-  readonly truncatedAt: number | null;
   readonly sameWeights: boolean;
   readonly mixedWeights: boolean;
   readonly askAgain: boolean;
   readonly fillerOf: ReturnType<typeof rowFiller>;
-  readonly metadata: Readonly<Record<'table' | 'model' | 'name' | 'card', string>>;
+  /** `truncated_at` is the context at which texts are truncated, if they are. */
+  readonly metadata: Readonly<Record<'table' | 'model' | 'name' | 'card', string> & { truncated_at?: string }>;
 }
 
 /** The model of a table's batch, as its run found it. */

@@ -61,15 +61,16 @@ export class TableRun {
         const texts: string[] = [];
         const body = question.body((template) => (texts[texts.length] = fill(template)));
         if (texts.includes('')) return NO_TEXT;
-        const id = digestOf(plan.model.fingerprint, plan.truncatedAt, body);
+        const id = digestOf(plan.model.fingerprint, body);
         if (!this.#requests.has(id)) this.#requests.set(id, [row, question]);
         return id;
       });
     });
   }
 
+  /** Without blank ones. */
   get rows(): number {
-    return this.#rows.length;
+    return this.#plan.table.rows.filter(({ isBlank }) => isBlank !== true).length;
   }
 
   /** The option with which the next run continues this one without a question. */
@@ -103,14 +104,15 @@ export class TableRun {
 
   /** Asks if the table may have mixed weights, or else about this number of an earlier run's answers. */
   async #keepsAnswers(earlier: number): Promise<boolean> {
-    const { model, mixedWeights } = this.#plan;
+    const { model, mixedWeights, isOffline } = this.#plan;
     const doubt = this.#answers.takeDoubt(this.batches);
     if (doubt !== undefined && !mixedWeights) {
       const { cause: sign, condition } = await explain(this.#host, doubt);
       const cause = `Some answers of ${model.id} may have other weights or settings than the rest: ${sign}`;
       return this.#host.keepsAnswers({ cause, condition, answers: counted(this.#answers.texts.size, 'answer'), option: '--mixed-weights' });
     }
-    const cause = `The grid cannot tell whether ${model.id} still has the weights of an earlier run`;
+    const grid = isOffline ? `The model ${model.id} is offline or was removed, so the grid` : 'The grid';
+    const cause = `${grid} cannot tell whether ${model.id} still has the weights of an earlier run`;
     return earlier === 0 || this.#host.keepsAnswers({ cause, answers: counted(earlier, 'answer'), option: '--same-weights' });
   }
 
@@ -180,7 +182,7 @@ export class TableRun {
   get stored(): StoredAnswers {
     const newest = this.#newest && { id: this.#newest.id, created_at: this.#newest.created_at };
     const { collected, texts, weights } = this.#answers;
-    const answers = new Map(Array.from(texts, ([id, text]) => [id, { text, signs: this.#answers.signsOf(id) }]));
+    const answers = new Map(Array.from(texts, ([id, text]) => [id, { text, ...this.#answers.originOf(id) }]));
     return { batches: [...collected], answers, newest, weights, model: this.#plan.model };
   }
 

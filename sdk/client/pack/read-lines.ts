@@ -79,8 +79,8 @@ export async function* readLines(source: TextSource): AsyncGenerator<string[]> {
 export interface WholeText {
   /** With their line ends. */
   readonly lines: readonly string[];
-  /** How to write the text, so that a spreadsheet reads it as before. Windows-1252 becomes UTF-8 with a byte order mark. */
-  readonly encoding: 'utf8' | 'utf8-mark' | 'utf16';
+  /** How to write the text, so that a spreadsheet reads it as before. Windows-1252 becomes UTF-8 with a byte order mark. Null for ASCII. */
+  readonly encoding: 'utf8' | 'utf8-mark' | 'utf16' | null;
 }
 
 /** Like `readLines`, for a caller that writes the text again. */
@@ -91,6 +91,7 @@ export async function readWhole(source: TextSource): Promise<WholeText> {
   const lines: string[] = [];
   for await (const some of readLines({ ...source, bytes: [bytes] })) for (const line of some) lines.push(line + (ends[lines.length] ?? ''));
   if (utf16Of(given.subarray(0, HEAD_BYTES), source.name) !== null) return { lines, encoding: 'utf16' };
+  if (given.every((byte) => byte < 0x80)) return { lines, encoding: null };
   return { lines, encoding: isUtf8(given) && given.toString('hex', 0, 3) !== 'efbbbf' ? 'utf8' : 'utf8-mark' };
 }
 

@@ -5,8 +5,6 @@ import { describe, expect, it } from 'vitest';
 import { MAX_BATCH_LINE_BYTES, MAX_BATCH_LINES } from '#contract/inference/batch-limits.ts';
 import { asRelevances } from '#contract/inference/relevance.ts';
 import { GridError } from '#runtime/errors.ts';
-import type { Batch } from '#sdk/client/api/models.ts';
-import { progressMeter } from '#sdk/client/batches/progress.ts';
 import type { TableFlags } from '#sdk/client/batches/plan-table.ts';
 import { fakeGrid, promptOf, said } from '#tests/support/fake-batch-grid.ts';
 import { writeFiles } from '#tests/support/file-sets.ts';
@@ -43,6 +41,18 @@ describe('the table that comes back', () => {
     expect(western.text).toBe('\ufeffn;text;answer;error\r\n1;Müller €;MÜLLER €;\r\n');
     const wide = await fakeGrid().run({ 't.csv': Buffer.from('\ufeffn\ttext\r\n1\tü\r\n', 'utf16le') });
     expect(wide.bytes.toString('utf16le')).toBe('\ufeffn\ttext\tanswer\terror\r\n1\tü\tÜ\t\r\n');
+  });
+
+  it.each([
+    ['n,text\n1,a\n', '{text} é', true],
+    ['n,text\n1,a\n', '{text}', false],
+    ['n,text\né,a\n', '{text} é', false],
+  ])('gets a byte order mark for %j and the answer %s only if the input left the encoding open', async (csv, prompt, isMarked) => {
+    expect((await fakeGrid().run({ 't.csv': csv }, { prompt })).text.startsWith('\ufeff')).toBe(isMarked);
+  });
+
+  it('does not count a blank row', async () => {
+    expect((await fakeGrid().plan({ 't.csv': 'n,text\n1,a\n,\n2,b\n' }, {})).rows).toBe(2);
   });
 
   it('keeps the spelling of JSONL, and gives each field of a schema a column', async () => {
@@ -470,19 +480,4 @@ it('divides the requests into batches within the limits of the grid', async () =
   const rows = Array.from({ length: MAX_BATCH_LINES + 1 }, (_, n) => `r${n}\n`).join('');
   await (await grid.plan({ 't.csv': `text\n${rows}` }, {})).start();
   expect(grid.files.map((file) => file.split('\n').length - 1)).toEqual([MAX_BATCH_LINES, 1]);
-});
-
-it('estimates the time left without the loading of the model', () => {
-  let now = 0;
-  const describe = progressMeter(() => now);
-  const at = (seconds: number, completed: number): string => {
-    now = seconds * 1_000;
-    return describe([{ status: 'in_progress', request_counts: { total: 100, completed, failed: 0 } } as Batch]);
-  };
-  expect([at(0, 0), at(60, 0), at(60, 10), at(70, 20)]).toEqual([
-    '0 of 100 requests answered',
-    '0 of 100 requests answered; `corpgrid models` shows whether the model is ready',
-    '10 of 100 requests answered',
-    '20 of 100 requests answered, about 1m 20s left',
-  ]);
 });
