@@ -1,4 +1,4 @@
-"""A call's deletion arrives only if it loses nothing that a pool would keep."""
+"""A call's deletions and replacements lose nothing that a pool would keep."""
 
 import contextlib
 import ctypes
@@ -30,7 +30,9 @@ from corpgrid._files.outputs import Outputs
 from corpgrid._files.unsent import Unsent, describe
 from corpgrid._open_job import OpenJob
 from corpgrid._worker.encode import encode
+from corpgrid._worker.files.deletions import MAX_SURVEYED
 from corpgrid._worker.files.originals import Originals
+from corpgrid._worker.patterns import REPLACED_FOLDER
 from corpgrid._worker.scan import scan
 
 pytestmark = pytest.mark.timeout(120)
@@ -45,14 +47,25 @@ def grid(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[LocalGrid]
     monkeypatch.chdir(tmp_path)
     for patch in (grid := LocalGrid()).patches():
         monkeypatch.setattr(*patch)
-    cloudpickle.register_pickle_by_value(sys.modules[__name__])
+    for name in (modules := (__name__, "test_worker_files")):
+        cloudpickle.register_pickle_by_value(sys.modules[name])
     yield grid
-    cloudpickle.unregister_pickle_by_value(sys.modules[__name__])
+    for name in modules:
+        cloudpickle.unregister_pickle_by_value(sys.modules[name])
     sys.modules.pop("cleaner", None)
 
 
 def contents() -> dict[str, str]:
-    return {path.as_posix(): path.read_text() for path in Path().rglob("*") if path.is_file() and path.suffix not in (".py", ".pyc")}
+    files = (path for path in Path().rglob("*") if path.is_file() and REPLACED_FOLDER not in path.parts)
+    return {path.as_posix(): path.read_text() for path in files if path.suffix not in (".py", ".pyc")}
+
+
+def former() -> list[tuple[str, str]]:
+    files = (path for path in Path(REPLACED_FOLDER).glob("*/**/*") if path.is_file())
+    return sorted(("/".join(path.parts[2:]), path.read_text()) for path in files)
+
+
+KEPT = [("a", "result")]
 
 
 def return_file(name: str, text: str = "result") -> None:
@@ -83,16 +96,13 @@ def test_a_renaming_out_of_the_outputs_does_not_lose_the_file(outputs: str, is_c
         if is_copied_earlier:
             executor.submit(shutil.copy, "data.csv", "data.bak").result()
         future = executor.submit(os.remove, "data.csv") if is_copied_earlier else executor.submit(os.rename, "data.csv", "data.bak")
-        with pytest.raises(corpgrid.OutputError, match=r"data\.bak would stay"):
-            future.result()
-        executor.submit(int).result()
-    assert contents() == {"data.csv": "result"}
+        future.result()
+    assert (contents(), former()) == ({}, [("data.csv", "result")])
 
 
 def test_a_renaming_into_a_cache_does_not_lose_the_file() -> None:
     return_file("a")
-    assert "node_modules/a would stay" in str(run(os.renames, "a", "node_modules/a"))
-    assert contents() == {"a": "result"}
+    assert (run(os.renames, "a", "node_modules/a"), contents(), former()) == (None, {}, KEPT)
 
 
 def test_a_later_call_of_a_batch_does_not_deliver_half_of_a_refused_renaming(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -181,6 +191,7 @@ TRANSFERS: dict[str, Callable[[str], object]] = {
     "copy": lambda target: shutil.copyfile("a", target),
     "conversion": lambda target: Path(target).write_bytes(gzip.compress(Path("a").read_bytes())),
     "subprocess": lambda target: subprocess.check_call(["cp", "a", target]),
+    "compiled": lambda target: ctypes.CDLL(None).link(b"a", os.fsencode(target)),
 }
 
 
@@ -189,44 +200,80 @@ def transfer(how: str, place: str) -> None:
     TRANSFERS[how](f"{folder}/kept")
 
 
-@pytest.mark.parametrize(("how", "place"), [*zip(TRANSFERS, [*PLACES, "temporary"], strict=True), ("conversion", "project cache")])
-def test_a_deletion_does_not_arrive_if_the_content_may_stay_on_the_worker(home: dict[str, str], how: str, place: str) -> None:
+@pytest.mark.parametrize(("how", "place"), [*zip(TRANSFERS, [*PLACES, "temporary", "home cache"], strict=True)])
+def test_a_deletion_does_not_lose_content_that_stays_on_the_worker(home: dict[str, str], how: str, place: str) -> None:
     return_file("a")
-    assert "kept would stay" in str(run(lambda: transfer(how, place) or Path("a").unlink(missing_ok=True), env=home))
-    assert contents() == {"a": "result"}
+    assert (run(lambda: (transfer(how, place), Path("a").unlink(missing_ok=True))[1], env=home), contents(), former()) == (None, {}, KEPT)
 
 
-def test_a_deletion_does_not_arrive_after_an_earlier_call_or_the_initializer_has_made_the_copy(home: dict[str, str]) -> None:
+def test_a_deletion_does_not_lose_what_the_initializer_has_converted(home: dict[str, str]) -> None:
     return_file("a")
-    assert "kept would stay" in str(run(os.remove, "a", env=home, initializer=transfer, initargs=("conversion", "temporary")))
-    with corpgrid.Executor(1, env=home) as executor:
-        executor.submit(transfer, "conversion", "home cache").result()
-        assert "kept would stay" in str(executor.submit(os.remove, "a").exception())
-    assert contents() == {"a": "result"}
+    assert (run(os.remove, "a", env=home, initializer=transfer, initargs=("conversion", "temporary")), former()) == (None, KEPT)
 
 
-@pytest.mark.parametrize("how", ["move", "copy"])
-def test_a_replacement_does_not_arrive_if_the_backup_stays_on_the_worker(home: dict[str, str], how: str) -> None:
+@pytest.mark.parametrize("outputs", [None, "a"])
+@pytest.mark.parametrize("how", ["conversion", "compiled"])
+def test_a_replacement_does_not_lose_what_another_worker_has_backed_up(how: str, outputs: str | None) -> None:
     return_file("a")
-    assert "has replaced a, but" in str(run(lambda: transfer(how, "temporary") or Path("a").write_text("newer"), env=home))
-    assert contents() == {"a": "result"}
+    assert run(transfer, how, "temporary", outputs=outputs, files="a") is None
+    assert (run(write, {"a": "newer"}), contents(), former()) == (None, {"a": "newer"}, KEPT)
 
 
-def test_removed_scratch_files_and_older_caches_block_no_deletion(home: dict[str, str]) -> None:
-    def download() -> None:
-        os.mkdir("node_modules")
-        Path("node_modules/model").write_text("weights")
-        while os.stat("node_modules").st_ctime_ns <= os.stat("node_modules/model").st_ctime_ns:  # The clock of files is coarse.
-            os.utime("node_modules")
+@pytest.mark.parametrize("command", ["tr a-z A-Z < a > other; printf new > a", "cp a other; ln -sf b a"])
+def test_a_replacement_does_not_lose_a_file_of_the_user(command: str) -> None:
+    write({"a": "mine", "b": "new"})
+    inode = os.stat("a").st_ino
+    assert (run(os.system, command, outputs="a", files="b"), Path("a").read_text(), former()) == (0, "new", [("a", "mine")])
+    assert (next(Path(REPLACED_FOLDER).glob("*/a")).stat().st_ino, os.stat(REPLACED_FOLDER).st_mode & 0o777) == (inode, 0o700)
 
+
+def test_a_kept_version_does_not_change_through_a_descriptor() -> None:
+    with open("a", "w") as log:
+        print("mine", end="", file=log, flush=True)
+        assert run(write, {"other": "text", "a": "new"}, outputs="a") is None
+    assert (contents(), former()) == ({"a": "new"}, [("a", "mine")])
+
+
+def test_only_the_first_version_and_the_edited_ones_are_kept() -> None:
+    write({"a": "mine"})
+    with corpgrid.Executor(1, outputs="a") as executor:
+        executor.submit(os.system, "cp a other; printf mine > a").result()
+        executor.submit(os.system, "printf ! >> a").result()
+        assert not os.path.exists(REPLACED_FOLDER)
+        for command in ("printf 1 > a", "printf 2 > a", "printf 3 >> a", "rm a", "printf 4 > a", "printf 5 > a"):
+            executor.submit(os.system, command).result()
+        write({"a": "edited"})
+        for command in ("printf ! >> a", "printf 6 > a", "printf 7 > a"):
+            executor.submit(os.system, command).result()
+    assert former() == [("a", "edited!"), ("a", "mine!")]
+
+
+def test_nothing_is_replaced_if_its_former_version_cannot_be_kept(tmp_path_factory: pytest.TempPathFactory) -> None:
+    write({"a": "mine"})
+    os.symlink(tmp_path_factory.mktemp("other"), REPLACED_FOLDER)
+    assert "must be a folder" in str(run(write, {"other": "text", "a": "new"}, outputs="a"))
+    assert (contents(), former()) == ({"a": "mine"}, [])
+
+
+@pytest.mark.parametrize("files", [(), ".*"])
+def test_a_call_does_not_find_the_former_versions(files: Any) -> None:
+    write({"a": "mine", ".hidden": "", "sub/b": ""})
+    assert run(write, {"other": "text", "a": "new"}, outputs="a") is None
+    write({f"sub/{REPLACED_FOLDER}/job/b": "text"})
+    assert run(lambda: sorted(map(str, Path().rglob("*"))), files=files) == [".hidden", "a", "sub", "sub/b"]
+
+
+def test_nothing_is_kept_for_removed_scratch_files(home: dict[str, str]) -> None:
     def convert() -> None:
         with tempfile.TemporaryDirectory() as folder:
             shutil.copy(shutil.move("a", folder), "b")
 
-    with corpgrid.Executor(1, env=home, initializer=download) as executor:
+    with corpgrid.Executor(1, env=home) as executor:
         executor.submit(Path("a").write_text, "result").result()
         executor.submit(convert).result()
-    assert contents() == {"b": "result"}
+        executor.submit(update_atomically, "b").result()
+        executor.submit(os.system, "printf new > b").result()
+    assert (contents(), os.listdir()) == ({"b": "new"}, ["b"])
 
 
 def test_a_cache_of_joblib_blocks_no_update_of_an_output(home: dict[str, str]) -> None:
@@ -237,7 +284,7 @@ def test_a_cache_of_joblib_blocks_no_update_of_an_output(home: dict[str, str]) -
     with corpgrid.Executor(1, env=home) as executor:
         for _ in range(3):
             executor.submit(count).result()
-    assert contents() == {"a": "3"}
+    assert (contents(), former()) == ({"a": "3"}, [("a", "0")])
 
 
 def test_a_renaming_by_compiled_code_does_not_arrive_in_halves(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -291,8 +338,7 @@ def test_a_subprocess_that_outlasts_the_top_does_not_delete_earlier_results(tmp_
 @pytest.mark.parametrize("folder", ["__pycache__", ".packages", None])
 def test_a_move_to_a_folder_that_no_variable_or_scan_names_does_not_lose_the_file(folder: str | None) -> None:
     return_file("a")
-    assert "kept would stay" in str(run(lambda: os.renames("a", f"{folder or tempfile.mkdtemp()}/kept")))
-    assert contents() == {"a": "result"}
+    assert (run(lambda: os.renames("a", f"{folder or tempfile.mkdtemp()}/kept")), contents(), former()) == (None, {}, KEPT)
 
 
 def test_a_move_to_a_folder_that_outlasts_the_worker_arrives(tmp_path_factory: pytest.TempPathFactory) -> None:
@@ -301,11 +347,11 @@ def test_a_move_to_a_folder_that_outlasts_the_worker_arrives(tmp_path_factory: p
     assert (run(os.rename, "a", f"{shared}/a"), contents(), os.listdir(shared)) == (None, {}, ["a"])
 
 
-def test_the_cache_of_an_import_inside_a_call_blocks_no_deletion(grid: LocalGrid, home: dict[str, str]) -> None:
+def test_the_cache_of_an_import_inside_a_call_keeps_no_former_version(grid: LocalGrid, home: dict[str, str]) -> None:
     write({"cleaner.py": "import pathlib\n(cache := pathlib.Path.home() / '.cache').mkdir()\n(cache / 'fonts').write_text('list')"})
     return_file("a")
     grid.own_files["cleaner.py"] = Path("cleaner.py").absolute()
-    assert (run(lambda: __import__("cleaner") and os.remove("a"), env=home), contents()) == (None, {})
+    assert (run(lambda: __import__("cleaner") and os.remove("a"), env=home), os.listdir()) == (None, ["cleaner.py"])
 
 
 def test_a_restart_keeps_the_copies_of_calls_apart_from_the_files_of_the_top(tmp_path: Path) -> None:
@@ -324,9 +370,10 @@ def test_a_restart_keeps_the_copies_of_calls_apart_from_the_files_of_the_top(tmp
                 pool.submit(os.system, "echo 1 > a; echo 2 > b").result()
             with grid(1, files=["a", "b"]) as pool:
                 for STEP, call in enumerate([(spawn,), (os.remove, "a"), (os.system, "gzip < b > $TMP/kept"), (os.remove, "b")]):
-                    print("kept would stay" in str(pool.submit(step, *call).exception()), os.path.exists("a"), os.path.exists("b"))
+                    pool.submit(step, *call).result()
+            print(*(each.name for each in pathlib.Path().glob(".corpgrid-replaced-by-apply/*/*")))
     """
-    assert run_script(tmp_path, script) == ["False True True", "False False True", "False False True", "True False True"]
+    assert run_script(tmp_path, script) == ["b"]
 
 
 @pytest.mark.parametrize(
@@ -360,28 +407,10 @@ def test_allowed_background_work_blocks_no_deletion() -> None:
     assert (run(os.remove, "a", initializer=serve, background=True), contents()) == (None, {})
 
 
-def test_a_temporary_file_that_vanishes_after_the_scan_fails_no_call() -> None:
-    def delete() -> None:
-        deletions = sys.modules["corpgrid._worker.files.deletions"].Deletions
-        whole = deletions.scan
-        deletions.scan = lambda self: (whole(self), temporary.unlink())[0]
-        (temporary := Path(tempfile.mkdtemp(), "part")).write_text("text")
-        os.remove("a")
-
-    return_file("a")
-    assert (run(delete), contents()) == (None, {})
-
-
-def test_replacing_an_output_does_not_scan_the_home(home: dict[str, str]) -> None:
-    def update() -> None:
-        sys.modules["corpgrid._worker.files.deletions"].Deletions.scan = None
-        Path("a").write_text(Path("a").read_text().upper())
-
-    return_file("a")
-    with corpgrid.Executor(1, env=home) as executor:
-        executor.submit(int).result()
-        executor.submit(update).result()
-    assert contents() == {"a": "RESULT"}
+@pytest.mark.parametrize("count", [MAX_SURVEYED - 50, MAX_SURVEYED + 1])
+def test_a_worker_with_too_many_files_to_check_loses_nothing(count: int) -> None:
+    write({"a": "result"} | {f"data/{number}": "" for number in range(count)})
+    assert (run(os.remove, "a", files="data", outputs="a"), former()) == (None, KEPT * (count > MAX_SURVEYED))
 
 
 def replace_with_link() -> None:
@@ -528,7 +557,7 @@ def test_collecting_in_another_folder_hides_no_miss(
 
 
 @pytest.mark.parametrize("workers", [1, 2])
-@pytest.mark.parametrize("obstacle", ["merged/all", "node_modules/all"])
+@pytest.mark.parametrize("obstacle", ["merged/all", "merged/all.exe"])
 def test_a_call_that_is_submitted_again_finds_the_files_that_its_refused_try_has_deleted(workers: int, obstacle: str) -> None:
     def merge(target: str) -> None:
         os.makedirs(os.path.dirname(target), exist_ok=True)

@@ -6,7 +6,7 @@ import sqlite3
 import subprocess
 import sys
 import uuid
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from pathlib import Path
 
 import cloudpickle
@@ -33,33 +33,10 @@ def project(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[None]:
         cloudpickle.unregister_pickle_by_value(sys.modules[name])
 
 
-def back_up() -> None:
-    Path("a.bak").write_text(Path("a").read_text().upper())
-
-
-BACKUPS: dict[str, list[Callable[[], object]]] = {
-    "before": [lambda: back_up() or write({"a": "new"})],
-    "after": [lambda: write({"a": "new", "a.bak": Path("a").read_text().upper()})],
-    "earlier call": [back_up, lambda: write({"a": "new"})],
-    "subprocess": [lambda: os.system("gzip < a > kept; echo new > a")],
-    "named": [lambda: os.system("tr a-z A-Z < a > a.1; echo new > a")],
-}
-
-
-@pytest.mark.parametrize("how", BACKUPS)
-def test_a_replacement_does_not_arrive_if_a_converted_backup_stays_on_the_worker(how: str) -> None:
+def test_a_leftover_file_blocks_no_rewriting_of_an_output() -> None:
     write({"a": "old"})
-    with corpgrid.Executor(1, outputs="a") as executor:
-        errors = [executor.submit(call).exception() for call in BACKUPS[how]]
-    assert ("would stay on its worker" in str(errors[-1]), Path("a").read_text()) == (True, "old")
-
-
-def test_a_scratch_file_blocks_no_replacement_that_cannot_lose_content() -> None:
-    write({"a": "old"})
-    assert run(write, {"scratch": "text", "a": "new"}, outputs="a") is None
-    assert run(os.system, "echo text > scratch; printf new > a", outputs="a") == 0
-    assert run(os.system, "cat a a > a.twice; printf er >> a", outputs="a") == 0
-    assert run(os.system, "echo text > scratch; printf last > a", outputs="a") == 0
+    assert run(lambda: write({"scratch": "text", "a": Path("a").read_text().upper()}), outputs="a") is None
+    assert Path("a").read_text() == "OLD"
 
 
 @pytest.mark.parametrize("workers", [1, 2])

@@ -11,7 +11,7 @@ from pathlib import Path
 from .._environment.own_code import not_ignored
 from .._program.secrets import has_secret_content, is_secret_file
 from .._worker.messages import Layout
-from .._worker.patterns import is_cache, literal_start
+from .._worker.patterns import REPLACED_FOLDER, is_cache, literal_start
 from .._worker.system import descriptors_of
 from .links import Links
 from .project import Listing, is_of_tool
@@ -63,7 +63,7 @@ class Inputs:
             found = [given] if (self._cwd / given).exists() else sorted(glob.glob(given, root_dir=self._cwd, recursive=True))
             if must_exist and not found:
                 raise FileNotFoundError(f"files: nothing matches {given!r} in {self._cwd}")
-            yield from (Path(os.path.normpath(self._cwd / each)) for each in found)
+            yield from (Path(os.path.normpath(self._cwd / each)) for each in found if REPLACED_FOLDER not in each)
 
     def find(self) -> list[Path]:
         return sorted(self.named_files().union(filter(Path.is_file, self._added)))
@@ -342,7 +342,7 @@ def _withheld_in(folder: Path) -> Iterator[Path]:
 
 def _may_stand_in(path: Path) -> bool:
     with contextlib.suppress(OSError):
-        return path.is_dir() or (path.is_file() and path.stat().st_size <= MAX_STAND_IN_BYTES)
+        return REPLACED_FOLDER not in path.parts and (path.is_dir() or (path.is_file() and path.stat().st_size <= MAX_STAND_IN_BYTES))
     return False
 
 

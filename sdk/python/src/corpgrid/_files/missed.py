@@ -24,6 +24,7 @@ from .._program.top import INHERITED
 from .._worker.messages import Outcome, Search
 from .._worker.patterns import found_by, has_wildcard, is_cache, is_home_cache, literal_start
 from .._worker.scan import birth_time, digest_of
+from .former_versions import former_versions_of
 from .local_disk import LocalDisk
 from .record import Miss, MissFinder, Origin, named, notes_on
 from .returned import ReturnedFiles
@@ -43,6 +44,7 @@ class _Report(NamedTuple):
     discarded: Mapping[str, bytes] = {}
     caches: Sequence[str] = ()
     leftovers: Sequence[str] = ()
+    may_lose_data: bool = False
 
 
 def _report_of(record: Record) -> _Report:
@@ -115,6 +117,7 @@ class MissedFiles:
         discarded = {self._path_of(name): digest for report in reports for name, digest in report.discarded.items()}
         self.caches.update(self._path_of(name) for report in reports for name in report.caches)
         self.leftovers += [name for report in reports for name in report.leftovers]
+        former_versions_of(self._options.cwd).are_needed |= any(report.may_lose_data for report in reports)
         self._explained.update(discarded)
         self._searched.clear()
         searched, recorded = [[*self._searched_for(report, sent_at)] for report in reports], self._recorded(result, sent_at)

@@ -28,6 +28,7 @@ from .._worker.patterns import literal_start, matches
 from .._worker.rename import replace
 from .._worker.scan import digest_of, stamp_of
 from .._worker.system import descriptors_of
+from .former_versions import former_versions_of
 from .names import StoredNames
 from .project import InodeVersion, current_version
 from .returned import ReturnedFiles, link_digest
@@ -61,7 +62,8 @@ class Outputs:
         self.undelivered: set[Path] = set()
         """The paths that only a worker has changed, until the session takes them. The device chose them."""
         self._failed_at = 0.0
-        """When the written files of a call last failed to arrive. They may have the only copy of a file that another call deletes."""
+        """When the written files of a call last failed to arrive. They may be one half of a renaming that another call reports."""
+        self._former = former_versions_of(options.cwd)
         self._is_single = options.is_single
         self.returned = ReturnedFiles(options.cwd)
         self.collected = ReturnedFiles(options.cwd, job) if job else None
@@ -107,18 +109,14 @@ class Outputs:
         parts = decode(payload)
         if type(parts) is tuple and len(parts) == 6:  # A stored result of 0.5.0.
             parts = parts[0], *parts[3:5], {}
-        parts = (*parts, {}) if type(parts) is tuple and len(parts) == 4 else parts
-        if type(parts) is not tuple or [type(part) for part in parts] != [dict, dict, list, dict, dict]:
+            self._former.are_needed = True
+        if type(parts) is not tuple or [type(part) for part in parts] != [dict, dict, list, dict]:
             raise malformed("its list of files is invalid")
-        files, bases, updated, details, backups = parts
+        files, bases, updated, details = parts
         has_details = all(
             type(each) is tuple and [*map(type, each)] == [int, int] and max(map(abs, each)) < 2**63 for each in details.values()
         )
-        if (
-            {*map(type, [*files, *updated, *details, *backups.values()])} - {str}
-            or {*map(type, files.values())} - {bytes}
-            or not has_details
-        ):
+        if {*map(type, [*files, *updated, *details])} - {str} or {*map(type, files.values())} - {bytes} or not has_details:
             raise malformed("its list of files is invalid")
         updated, device = set(updated), result.get("device")
         renewed = {name for name, (mode, _) in details.items() if name in files and mode > 0 and mode & RENEWED}
@@ -142,7 +140,6 @@ class Outputs:
                         problem = problem if is_open else ("was opened above the guard, and is closed here", "Open it in the call.")
                     elif not name.endswith("/") and not is_free:
                         problem = problem or self._loss(name, data, bases.get(name), name in updated, since, (mode, modified))
-                        problem = problem or self._problem_of_backup(name, data, backups.get(name))
                     elif name.endswith("/") and name in updated:
                         problem = problem or self._problem_of_mode(name[:-1], mode)
                 except (OSError, ValueError, RuntimeError) as error:
@@ -158,6 +155,8 @@ class Outputs:
             ]
             deleted.update(path for name in renewed if (path := self._cwd / self._stored(name)).is_symlink())
             try:
+                for path in itertools.filterfalse(Path.is_symlink, deleted):
+                    self._former.keep(path, b"")
                 with _deleting(deleted):
                     for name, data in written.items():
                         if name.endswith("/"):
@@ -215,14 +214,6 @@ class Outputs:
         if is_other and path.lstat().st_ctime > self._detached_at and path.read_bytes() != data:
             return "was written by another call after the map was detached", "Move that file away, or collect in another folder."
         return None
-
-    def _problem_of_backup(self, name: str, data: bytes, backup: str | None) -> tuple[str, str] | None:
-        """Nothing is lost if the new content starts with the present one."""
-        path = self._cwd / self._stored(name)
-        if backup is None or not path.is_file() or (path.stat().st_size <= len(data) and data.startswith(path.read_bytes())):
-            return None
-        fix = "Let that file arrive, as by adding it to outputs, or remove it in the call. Or move the earlier output away in the program."
-        return f"was replaced, but {backup[:300]} would stay on its worker, and may have the only copy of the earlier content", fix
 
     def _problem_of_deletion(self, name: str, deleted: Set[Path], base: object, since: float) -> tuple[str, str] | None:
         """A call may delete what it may replace, and a folder that is then empty."""
@@ -318,6 +309,7 @@ class Outputs:
             with open(descriptor, "wb", closefd=False) as file:
                 file.write(data)
             return
+        self._former.keep(path, data)
         temporary = target.with_name(f".corpgrid-{uuid.uuid4().hex}") if descriptor is None else target
         try:
             temporary.touch(0o600 if mode else 0o666)
@@ -338,6 +330,8 @@ class Outputs:
         path = self._cwd / self._stored(name)
         is_returned = not os.path.lexists(path) or self.returned.has(path)
         path.parent.mkdir(parents=True, exist_ok=True)
+        if not path.is_symlink():
+            self._former.keep(path, b"")
         (temporary := path.with_name(f".corpgrid-{uuid.uuid4().hex}")).symlink_to(os.fsdecode(target))
         try:
             replace(temporary, path)

@@ -12,7 +12,7 @@ from pathlib import Path
 from typing import Any, Literal, NamedTuple
 
 from .._file_patterns import shared_pattern
-from .._worker.patterns import TOOL_CACHE, is_cache
+from .._worker.patterns import REPLACED_FOLDER, TOOL_CACHE, is_cache
 from .local_disk import LocalDisk
 
 MIRROR = "corpgrid.files"
@@ -118,7 +118,7 @@ class MissFinder:
             project = self._origin.project
             if not is_walked and folder.is_relative_to(project) and is_cache(str(project), folder.relative_to(project).as_posix()):
                 continue
-            entries = {each for each in folder.iterdir() if each.name != "__pycache__"}
+            entries = {each for each in folder.iterdir() if each.name not in ("__pycache__", REPLACED_FOLDER)}
             had = {each for each in entries if start + each.name in present or each in self._origin.sent or each in self._origin.stand_ins}
             stems = {each.name.partition(".")[0] for each in had if each.suffix != ".py"}
             is_complete = count and (int(count) >= sum(each.name[0] != "." for each in entries) or not had)

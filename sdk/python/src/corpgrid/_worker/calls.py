@@ -195,9 +195,12 @@ class Runner:
         if self._folder.dropped:
             shard.add(Outcome.DROPPED, 0, encode(self._folder.dropped, sys.maxsize))
             self._folder.dropped = {}
-        if outputs and outputs[0]:
+        if has_outputs := bool(outputs and outputs[0]):
             shard.add(Outcome.FILES, 0, encode(outputs, sys.maxsize))
-        if any(report := ([*map(tuple, self._folder.take_exclusive() + searches)], *self._folder.take_changes())) or has_waited:
+            # The batch ends here, without a scan of all files.
+            self._folder.deletions.may_lose_data |= (is_hurried or not scans) and not shard.is_whole and len(shard.records) > BATCH_BYTES
+        searches = self._folder.take_exclusive() + searches
+        if any(report := ([*map(tuple, searches)], *self._folder.take_changes(), self._folder.take_loss(has_outputs))) or has_waited:
             shard.has_report = True
             shard.add(Outcome.REPORT, 0, encode(report, sys.maxsize))
         if printed:

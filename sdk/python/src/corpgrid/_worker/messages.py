@@ -276,8 +276,7 @@ class Outcome(enum.IntEnum):
     """It belongs to the preceding call. The payload encodes its outputs by name, their earlier hashes, the names of those that
     were appended to, read first, or are folders with a new mode, and their modes and times, with zero for an ordinary one.
     The name of a folder ends with a slash. The content of a link is its target. With the mode `CONTINUED`, it is what the call has
-    added to a file that the top has opened. With `DELETED`, the call has removed or renamed the file or folder. Last come the
-    replaced files whose earlier content may be in a file that stays on the worker, each with the name of that file."""
+    added to a file that the top has opened. With `DELETED`, the call has removed or renamed the file or folder."""
     NEEDS_PACKAGES = 9
     """The worker has imported a `STUB`, so the call must run in an environment with all packages."""
     REMARKS = 10
@@ -288,7 +287,7 @@ class Outcome(enum.IntEnum):
     REPORT = 13
     """It follows a call that may have used files. The payload encodes each `Search`, its changes that cannot be returned, the
     files that imports or the top of the script have written, each with its hash if they first checked for it, the folders of the
-    functions whose results `joblib.Memory` has stored, and the other new files that stay on the worker."""
+    functions whose results `joblib.Memory` has stored, the other new files that stay on the worker, and whether any data may stay there."""
     PRINTED = 14
     """The payload encodes what the preceding call has printed beyond the size of the log, as pairs of a descriptor and bytes."""
     REPLACED = 15

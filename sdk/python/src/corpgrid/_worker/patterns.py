@@ -11,6 +11,8 @@ from pathlib import Path
 
 from .._file_patterns import shared_pattern
 
+REPLACED_FOLDER = ".corpgrid-replaced-by-apply"
+"""As in contract/jobs/results-layout.ts. It is no part of the project."""
 TOOL_CACHE = re.compile(
     r"(^|/)(__pycache__|node_modules|\.cache/huggingface"
     r"|\.((mypy|pytest|ruff)_cache|hypothesis|ipynb_checkpoints|gradle|snakemake|ninja_(log|deps)|corpgrid-[^/]*))(/|$)"
@@ -46,7 +48,7 @@ def found_by(pattern: str, has_hidden: bool = False) -> Iterator[str]:
     start = Path(literal_start(pattern.replace(os.sep, "/")) or "/")
     rest = os.path.relpath(pattern, start)
     found = map(str, _search_hidden(start, rest)) if has_hidden and rest != "." else _search(pattern, recursive=True)
-    return (os.path.normpath(path) for path in found if "__pycache__" not in path)
+    return (os.path.normpath(path) for path in found if "__pycache__" not in path and REPLACED_FOLDER not in path)
 
 
 def has_wildcard(pattern: str) -> bool:

@@ -113,6 +113,7 @@ class WorkFolder:
         self._caches: set[str] = set()
         self._left: list[str] = []
         """The new files that stay here."""
+        self._has_reported_loss = self._has_kept_output = False
         self._doubt: str | None = None
         """A file that the call has read, although the program has looked for it in vain."""
         self._has_subprocess = False
@@ -167,7 +168,6 @@ class WorkFolder:
     def _note_content(self, path: str) -> None:
         if os.path.isfile(path):
             self.deletions.digests[self._places.name_of(path)] = digest_of(path)
-        self.deletions.read.pop(path, None)
 
     def _folders_of(self, found: Iterable[str]) -> set[str]:
         """Those above these paths and below the working directory."""
@@ -246,7 +246,6 @@ class WorkFolder:
         self._end_import()
         self.deletions.may_be_of_startup |= background.is_awaited() or bool(self._gone())
         self._sent.update(now := self._scan_all())
-        self.deletions.read.clear()
         self._known.update({path: version for path, version in now.items() if not path.startswith(os.path.join(self._cwd, ""))})
 
     @contextlib.contextmanager
@@ -404,8 +403,6 @@ class WorkFolder:
                     self.searches.note_missing(given, is_check=not args[2] & _WRITES)
 
     def _note_read(self, path: str) -> None:
-        if path in self._sent and self._keeps_content.get(path, True) and not self._is_loading:
-            self.deletions.read.setdefault(path, self.deletions.scans)
         if path in self.deletions.doubted and path not in self.deletions.targets:
             self._doubt = path
 
@@ -447,7 +444,7 @@ class WorkFolder:
 
     def take_outputs(
         self, limit: int, is_whole: bool, result: bytes | bytearray, keeps: bool, is_hurried: bool
-    ) -> tuple[dict[str, bytes], dict[str, bytes], list[str], dict[str, tuple[int, int]], dict[str, str]]:
+    ) -> tuple[dict[str, bytes], dict[str, bytes], list[str], dict[str, tuple[int, int]]]:
         """The payload of `Outcome.FILES`. Without `is_whole`, it looks only for `outputs`. A cache counts if the `result` names it.
 
         Removes the new ones, so that what a call finds does not depend on the calls that its worker ran before, except those to which
@@ -458,7 +455,7 @@ class WorkFolder:
         self._flush()
         starts: tuple[str, ...] = ()
         # Both halves of a renaming arrive together, or neither does.
-        is_hurried = is_hurried and (keeps or bool(self.deletions.ctimes)) and not self._has_removed
+        is_hurried = is_hurried and (keeps or self._has_kept_output) and not self._has_removed
         if is_hurried and not self._private and all(self._is_in_sent_folder(p) or os.path.dirname(p) in self.written for p in self.written):
             is_whole = False
             now = dict(each for path in filter(self._is_in_sent_folder, self.written) if path not in self._modes for each in scan(path))
@@ -479,10 +476,8 @@ class WorkFolder:
             found -= unread.keys()
         scanned = "" if self.patterns is None else starts
         gone = self._gone(now, scanned) if is_whole else []
-        replaced = [path for path in found & self._sent if self._may_have_copied(path)]
-        refusal = self.deletions.refusal_of([*filter(self._is_delivered_deletion, gone)], replaced, found, self._known)
-        refusal = refusal or self._take_refusal(found)
-        backups = self._note_left(found, is_whole)
+        refusal = self._take_refusal(found, gone)
+        self._left += self.deletions.note_left(self._survey(now) if is_whole else {}, found)
         deleted = self._take_deleted(gone) if is_whole else {}
         folders = {path for path in changed if path.endswith(os.sep) and self._is_output_folder(path)}
         details = self._details_of({path: changed[path] for path in found | folders})
@@ -501,7 +496,7 @@ class WorkFolder:
         else:
             staying = found | folders if keeps else {path for path in found & self._appended if self._keeps_content.get(path)}
             self._keep({path for path in staying if self.patterns is None or not stat.S_ISLNK(changed[path][2])})
-            self.deletions.ctimes.update((path, os.lstat(path).st_ctime_ns) for path in found & staying)
+            self._has_kept_output |= bool(found & staying)
         # What is still written to a removed file would be lost.
         for path in (removed := remove_unless_open(found - self._sent - background.held_open(found))):
             del self._known[path]
@@ -522,7 +517,7 @@ class WorkFolder:
             (name, hashlib.sha256(contents[name]).digest()) for name in map(self._places.name_of, found - removed)
         )
         contents |= dict.fromkeys([*deleted, *modes, *(f"{self._places.name_of(path)}/" for path in folders)], b"")
-        return contents, bases, [*updated, *modes], details | modes | dict.fromkeys(deleted, (DELETED, 0)), backups
+        return contents, bases, [*updated, *modes], details | modes | dict.fromkeys(deleted, (DELETED, 0))
 
     def _scan_outputs(self, patterns: Sequence[str]) -> tuple[tuple[str, ...], dict[str, Version]]:
         """Where the patterns start, and the files there. A pattern means the files behind a link, unless it names a new one."""
@@ -536,8 +531,11 @@ class WorkFolder:
             places.update(target for link, target in self._places.links.items() if f"{link}{os.sep}".startswith(start + os.sep))
         return (*starts, *places), dict(each for place in places for each in scan(place))
 
-    def _take_refusal(self, found: set[str]) -> OutputError | None:
-        """For a call that has used a file which differs from the one that it would have in a pool."""
+    def _take_refusal(self, found: set[str], gone: list[str]) -> OutputError | None:
+        """For a call that has used a file which differs from the one that it would have in a pool, or whose changes may not be its own."""
+        if self.deletions.may_be_of_startup and (deleted := [*filter(self._is_delivered_deletion, gone)]):
+            message = f"The script's top, the initializer or an import may have deleted {self._places.name_of(min(deleted))} on a worker."
+            return OutputError("OUTPUT_REFUSED", message, fix="Each new worker would repeat that, so delete it in the program.")
         name_of, doubt, self._doubt = self._places.name_of, self._doubt, None
         may_be_of_top, self.deletions.top_runs_on = self.deletions.top_runs_on, self.deletions.top_runs_on and background.is_awaited()
         if refused := self.deletions.refused:
@@ -555,16 +553,10 @@ class WorkFolder:
             return OutputError("OUTPUT_REFUSED", message, fix="Let it end above the guard, or start it below.")
         return None
 
-    def _note_left(self, found: set[str], is_whole: bool) -> dict[str, str]:
-        """Notes the files that stay here, and returns those that may be backups, by the names of the replaced files."""
-        replaced = {path for path in found & self._sent if path not in self._appended or path in self.deletions.read}
-        unobserved = {path for path in replaced if self._has_subprocess or path not in self.deletions.targets}
-        self._left += self.deletions.note_left(found, is_whole and (self._has_subprocess or bool(unobserved)))
-        self._has_subprocess &= not is_whole
-        with self._updating():
-            backups = self.deletions.backups_of(replaced, unobserved)
-        self.deletions.scans += 1
-        return backups
+    def _survey(self, now: dict[str, Version]) -> dict[str, Version]:
+        """After a subprocess it has all files, because the program may clear a cache that this has written."""
+        has_subprocess, self._has_subprocess = self._has_subprocess, False
+        return self.deletions.scan() if has_subprocess else self.deletions.survey(now if self.patterns is None else None)
 
     def _gone(self, found: Iterable[str] = (), starts: str | tuple[str, ...] = "") -> list[str]:
         """The sent files and folders that no longer exist as such. Those that a scan has `found` need no check."""
@@ -600,18 +592,13 @@ class WorkFolder:
         self.deletions.may_be_of_startup = self.deletions.may_be_of_startup and background.is_awaited()
         return deleted
 
-    def _may_have_copied(self, path: str) -> bool:
-        """The earlier content of a replaced file."""
-        is_used = self._keeps_content.get(path, True) and path not in self._appended
-        return path in self._known and (is_used or self._has_removed or background.has_started)
-
     def _forget_gone(self, start: str = "") -> None:
         for path in self._gone(starts=start):
             self._forget(path.removesuffix(os.sep), self._places.name_of(path))
 
     def _forget(self, path: str, name: str) -> None:
         """A stand-in stays known, because a call may have moved it."""
-        for known in (self._known, self._modes, self.deletions.ctimes, self.deletions.read):
+        for known in (self._known, self._modes):
             known.pop(path, None)
         self._known.pop(path + os.sep, None)
         self.deletions.digests.pop(name, None)
@@ -686,6 +673,12 @@ class WorkFolder:
         paths_left = (path for path in self._left if not (path.startswith(self._cwd) and self._places.is_of_joblib(path)))
         left, self._left = [*filter(None, map(self._places.leftover_name_of, paths_left))], []
         return strays, {self._places.name_of(path): digest for path, digest in discarded.items()}, caches, left
+
+    def take_loss(self, has_outputs: bool) -> bool:
+        """Whether to report `may_lose_data`. A report slows its call, so only outputs, which may overtake the first one, repeat it."""
+        is_due = self.deletions.may_lose_data and (has_outputs or not self._has_reported_loss)
+        self._has_reported_loss |= is_due
+        return is_due
 
     def _scan_all(self) -> dict[str, Version]:
         """Without the hidden entries of the home, where libraries keep their caches."""
