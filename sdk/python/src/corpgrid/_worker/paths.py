@@ -1,5 +1,6 @@
 """Translates absolute paths between the client's folders and their copies on the worker, unless the sandbox mounts these there."""
 
+import operator
 import os
 import pathlib
 from collections.abc import Callable
@@ -78,12 +79,12 @@ def translated(value: Any, translate: Callable[[str], Any], depth: int = 5) -> A
             value = kind.__new__(kind)
             vars(value).update(attributes)
         return value
-    if depth == 0 or kind not in (list, tuple, dict, FrozenDict, set, frozenset):
+    if depth == 0 or kind not in (list, tuple, dict, FrozenDict, set, frozenset) or not value:
         return value
     is_mapping = kind in (dict, FrozenDict)
     items = [each for pair in value.items() for each in pair] if is_mapping else value
     new = [translated(item, translate, depth - 1) for item in items]
-    if all(one is other for one, other in zip(items, new, strict=True)):
+    if all(map(operator.is_, items, new)):
         return value
     return kind(zip(new[::2], new[1::2], strict=True) if is_mapping else new)
 
@@ -93,6 +94,8 @@ def _result_to_worker(text: str) -> str:
 
 
 def has_worker_path(payload: bytes | bytearray) -> bool:
+    if b"/" not in payload and b"\\" not in payload:
+        return False
     return any(os.fsencode(worker) in payload for _, worker in roots) or bool(temporary and os.fsencode(temporary) in payload)
 
 

@@ -18,11 +18,12 @@ def _read(path: str) -> str:
 
 def has_children() -> bool:
     """It takes one system call, and also knows those that compiled code has started."""
-    with contextlib.suppress(ChildProcessError):
+    try:
         if sys.platform == "linux":
             os.waitid(os.P_ALL, 0, os.WEXITED | os.WNOHANG | os.WNOWAIT)
-            return True
-    return False
+    except ChildProcessError:
+        return False
+    return sys.platform == "linux"
 
 
 def left_processes() -> dict[int, str]:

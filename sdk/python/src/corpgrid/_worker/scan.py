@@ -79,12 +79,14 @@ def exists_unrecorded(path: str) -> bool:
 @contextlib.contextmanager
 def unrecorded(folder: str) -> Iterator[str | int]:
     """What to list in place of the folder. The sandbox does not record the listing of one that was opened with O_APPEND."""
-    with contextlib.ExitStack() as stack:
-        opened: str | int = folder
-        if sys.platform == "linux":
-            opened = os.open(folder, os.O_DIRECTORY | os.O_APPEND)
-            stack.callback(os.close, opened)
+    if sys.platform != "linux":
+        yield folder
+        return
+    opened = os.open(folder, os.O_DIRECTORY | os.O_APPEND)
+    try:
         yield opened
+    finally:
+        os.close(opened)
 
 
 def _below(folder: str) -> Iterator[tuple[str, Version]]:
@@ -103,7 +105,7 @@ def _below(folder: str) -> Iterator[tuple[str, Version]]:
 
 def scan(path: str) -> Iterator[tuple[str, Version]]:
     """The files at or below a path, with their versions. An empty folder counts as one whose path ends with a separator."""
-    if os.path.isdir(path) and not os.path.islink(path):
+    if stat.S_ISDIR(mode_of(path)):
         yield from _below(path)
         return
     with contextlib.suppress(OSError):
