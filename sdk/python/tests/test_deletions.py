@@ -692,6 +692,19 @@ def test_collecting_in_another_folder_finds_a_miss_among_many_or_hidden_names(
     assert type(collect()[0]) is (bool if "none" in name else corpgrid.NotReproducibleError)
 
 
+@pytest.mark.parametrize("start", ["../../..", None])
+def test_collecting_in_another_folder_finds_a_miss_above_the_projects_parent(
+    detach: Callable[..., Any], monkeypatch: pytest.MonkeyPatch, tmp_path_factory: pytest.TempPathFactory, start: str | None
+) -> None:
+    write({"data/a.csv": "", "a/b/project/file": ""})
+    names = [f"{start or os.getcwd()}/{name}" for name in ("none", "data/a.csv")]
+    monkeypatch.chdir("a/b/project")
+    collect = detach(lambda name: glob.glob(name), [f"{name}*" for name in names])
+    monkeypatch.chdir(tmp_path_factory.mktemp("elsewhere"))
+    correct, missed = collect()
+    assert (correct, "/data on its worker" in str(missed)) == ([], True)
+
+
 def test_a_listing_that_is_collected_in_another_folder_does_not_miss_a_cache(
     detach: Callable[..., Any], monkeypatch: pytest.MonkeyPatch, tmp_path_factory: pytest.TempPathFactory
 ) -> None:

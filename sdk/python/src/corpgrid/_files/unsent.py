@@ -1,6 +1,6 @@
 """Lists the files that a detached map lacks, so that a program in another folder can tell its misses.
 
-The list has the unsent entries of each sent folder, and of the project's parent. What lies below an unsent folder counts as missed.
+The list has the unsent entries of each sent folder and of those above the project. What lies below an unsent folder counts as missed.
 """
 
 import contextlib
@@ -43,9 +43,10 @@ def describe(origin: Origin, script: str) -> bytes:
     """Of a file that `run` would not send, it has only the hashes of its name and of the patterns for its kind."""
     project = origin.project
     names: dict[Path, str] = {}
-    for folder in {project, project.parent, *(each for each in origin.sent if project in each.parents and each.is_dir())}:
+    for folder in {project, *project.parents, *(each for each in origin.sent if project in each.parents and each.is_dir())}:
         with contextlib.suppress(OSError):
-            names |= {path: _name_in(project, path) for path in folder.iterdir() if path not in origin.sent and path != project}
+            unsent = (path for path in folder.iterdir() if path not in origin.sent and not project.is_relative_to(path))
+            names |= {path: _name_in(project, path) for path in unsent}
     names = {path: name for path, name in names.items() if not TOOL_CACHE.search(name)}
     plain = [path for path, name in names.items() if "/." not in f"/{name}" and not is_secret_file(name)]
     public = {*not_ignored(project, plain)} if is_project(project) else set()
@@ -69,6 +70,10 @@ class Unsent:
 
     def of_search(self, pattern: str, has_hidden: bool = False) -> Iterator[str]:
         """The names or patterns of the unsent files that the search may have needed."""
+        project = self._places[-1][0]
+        # Libraries look for their own files by absolute paths too, but only at the root or under hidden names.
+        if pattern.startswith("/".join(project.split("/")[:2]) + "/") and "/." not in pattern:
+            pattern = posixpath.relpath(pattern, project)
         parts = pattern.split("/")
         for folder in self._folders if has_wildcard(pattern) else self._folders.keys() & {"/".join(parts[:at]) for at in range(len(parts))}:
             for at in _reached(parts, folder.split("/") if folder else []):
@@ -80,7 +85,8 @@ class Unsent:
         """For an observation of a sandbox, whose home is also its /tmp."""
         subject = f"/tmp{subject[1:]}" if subject.startswith("~/") else subject
         places = [(start, folder) for start, folder in self._places if f"{subject}/".startswith(start) and (start or subject[0] != "/")]
-        for start, folder in sorted(places, key=lambda place: -len(place[0]))[:1]:
+        # Any absolute path has the place "/", so it would count as a miss if a folder above the project has an `etc` or a `tmp`.
+        for start, folder in sorted((place for place in places if place[0] != "/"), key=lambda place: -len(place[0]))[:1]:
             name = posixpath.normpath(posixpath.join(folder, subject[len(start) :]))
             own = self._places[-1][0].split("/")[-2]
             name = posixpath.normpath(f"./{name.removeprefix(f'../{own}')}") if f"{name}/".startswith(f"../{own}/") else name
