@@ -57,6 +57,26 @@ def test_a_subprocess_or_compiled_code_of_the_top_changes_no_sent_file(tmp_path:
     assert run_script(tmp_path / "project", script) == ["['a'] header, row!"]
 
 
+@pytest.mark.parametrize(
+    ("mode", "row", "expected"),
+    [("w", "row", "header,row!"), ("a", "row", "header,row!"), ("w+", "", "header,!"), ("w+", "row", "keeps it open")],
+)
+def test_a_call_does_not_read_the_tops_version_of_an_open_sent_file(tmp_path: Path, mode: str, row: str, expected: str) -> None:
+    script = f"""
+        table = open("table", {mode!r})
+        table.write("header,")
+        def extend():
+            print("!", end="", file=table, flush=True)
+            return pathlib.Path("table").read_text()
+        if __name__ == "__main__":
+            print({row!r}, end="", file=table, flush=True)
+            with grid(1, files="table", outputs=[]) as pool:
+                future = pool.submit(extend)
+                print(future.exception() or future.result())
+    """
+    assert expected in run_script(tmp_path / "project", script)[0]
+
+
 CLEARINGS = {
     "rmtree": "shutil.rmtree(folder, ignore_errors=True)",
     "check": "exists(folder) and shutil.rmtree(folder)",

@@ -5,6 +5,7 @@ import concurrent.futures
 import contextlib
 import functools
 import importlib
+import io
 import mmap
 import operator
 import pathlib
@@ -210,6 +211,9 @@ class Pickler(cloudpickle.Pickler):  # type: ignore[misc]
             return reduced
         if kind is not types.ModuleType and issubclass(kind, types.ModuleType) and sys.modules.get(value.__name__) is value:
             return importlib.import_module, (vars(value)["__name__"],)
+        if kind is io.TextIOWrapper and "+" in getattr(value, "mode", ""):
+            # cloudpickle would copy it into a `StringIO`, which loses the writes of calls.
+            raise pickle.PicklingError("Cannot pickle a file that is open for writing")
         if kind in _LOCKS and self.futures is None:
             return _LOCKS[kind], ()  # A forked worker has its own copy. As with a pool, an argument cannot be a lock.
         if kind in (typing.ParamSpec, getattr(typing, "TypeVarTuple", None)) and value.__module__ in ("typing", "__main__"):

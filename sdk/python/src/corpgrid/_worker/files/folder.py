@@ -189,7 +189,8 @@ class WorkFolder:
         finally:
             self._originals = None
             with self._updating():
-                lost = originals.restore(self._scan_all())
+                self._flush()
+                lost, opened = originals.restore(self._scan_all())
             self.discard_writes(is_of_top=True)
             self._is_loading = False
         if lost:
@@ -198,6 +199,9 @@ class WorkFolder:
             error = NotReproducibleError("NOT_SENT", message, fix="Move that code below the guard.")
             error.changed_files = names
             raise error
+        if opened:
+            message = f"The top has changed the sent file {self._places.name_of(opened[0])} and keeps it open, so calls cannot get yours."
+            raise NotReproducibleError("NOT_SENT", message, fix="Move the change below the guard, or close the file above it.")
 
     @contextlib.contextmanager
     def loading(self) -> Iterator[None]:
@@ -667,6 +671,8 @@ class WorkFolder:
 
     def take_changes(self) -> tuple[list[str], dict[str, bytes], list[str], list[str]]:
         """Those that cannot be returned, those that are discarded, those of joblib's caches, and the other files that stay here."""
+        if not (self._strays or self._discarded or self._caches or self._left):
+            return [], {}, [], []
         strays, self._strays = self._strays[:_MAX_STRAYS], []
         discarded, self._discarded = self._discarded, {}
         caches, self._caches = [*map(self._places.name_of, self._caches)], set()

@@ -7,8 +7,8 @@ import tempfile
 from collections.abc import Iterable, Mapping
 from typing import Any
 
-from ..scan import Version, mode_of, scan
-from ..system import STAND_IN_MODE, descriptors_of, make_stand_in, remove_unless_open
+from ..scan import Version, digest_of, mode_of, scan
+from ..system import STAND_IN_MODE, descriptors_of, make_stand_in, remove_unless_open, writers_of
 
 CHANGED_PATHS = {"open": 1, "os.remove": 1, "os.rmdir": 1, "os.truncate": 1, "os.chmod": 1, "shutil.rmtree": 1, "os.rename": 2}
 """Audit events, each with the number of its first arguments that are paths which it changes."""
@@ -31,14 +31,18 @@ class Originals:
             if stat.S_ISREG(mode) and mode != STAND_IN_MODE and path not in self._copies and dict(scan(path)).get(path) == self._sent[path]:
                 self._copies[path] = shutil.copy2(path, tempfile.mkdtemp())
 
-    def restore(self, now: Mapping[str, Version]) -> list[str]:
-        """Except those that the top keeps open. Returns the changed files of which it has no copy."""
-        lost = []
+    def restore(self, now: Mapping[str, Version]) -> tuple[list[str], list[str]]:
+        """Returns the changed files of which it has no copy, and those that are open and cannot be restored."""
+        lost, opened = [], []
         changed = [path for path, version in self._sent.items() if now.get(path) != version]
-        for path in sorted({*changed} - descriptors_of(changed).keys()):
+        descriptors = descriptors_of(changed)
+        for path in sorted(changed):
             modified, size, mode = self._sent[path]
             if mode and mode != STAND_IN_MODE and path not in self._copies and path not in self._targets:
                 lost.append(path)
+                continue
+            if path in descriptors:
+                opened += [path] if path in self._copies and not self._restore_open(path) else []
                 continue
             os.makedirs(os.path.dirname(path), exist_ok=True)
             if mode and stat.S_ISDIR(mode_of(path)):
@@ -53,4 +57,14 @@ class Originals:
                 make_stand_in(path, size, modified)
         for copy in self._copies.values():
             shutil.rmtree(os.path.dirname(copy), ignore_errors=True)
-        return lost
+        return lost, opened
+
+    def _restore_open(self, path: str) -> bool:
+        """A log goes on at its end. Code that reads a file may remember its content. SQLite makes its `-shm` file from the others."""
+        if path.endswith("-shm") or digest_of(path) == digest_of(self._copies[path]):
+            return True
+        if writers := writers_of(path):
+            shutil.copy2(self._copies[path], path)
+            for descriptor in writers:
+                os.lseek(descriptor, 0, os.SEEK_END)
+        return bool(writers)
