@@ -718,7 +718,8 @@ def test_another_path_of_python_detaches_the_same_map(grid: LocalGrid, detach: C
     for python in ("/one/python", "/two/python3"):
         monkeypatch.setattr("corpgrid._options.sys", SimpleNamespace(**{**vars(sys), "executable": python}))
         detach(abs, [1])
-    assert len({job["spec"]["env"]["DETACHED_CALLS"] for job in grid._jobs.values()}) == 1
+    # The last word names the list of unsent files, which changes with the folders above the project.
+    assert len({job["spec"]["env"]["DETACHED_CALLS"].rpartition(" ")[0] for job in grid._jobs.values()}) == 1
 
 
 def test_the_files_of_a_map_of_version_0_5_0_arrive_at_each_collection() -> None:
