@@ -138,6 +138,12 @@ it('every captured run prints what the local run prints, without a warning', LON
   await fc.assert(property, { numRuns: HOMES, endOnFailure: true });
 });
 
+it('a failed write into a folder that the command has moved is no miss', async () => {
+  const { shell } = await capturedHome({ 'data/sub/a': '1' }, grid);
+  const run = await shell("corpgrid run --output none -- sh -c 'mv ../data/sub ../data/old; echo >> ../data/sub/a || cat ../data/old/a'");
+  expect(run, run.stderr).toMatchObject({ code: 0, stdout: '1' });
+});
+
 it('a plain run that walks its project does not enter a link to another folder', async () => {
   const { shell } = await capturedHome({ 'data/a.csv': '', 'project/b.csv': '', 'project/data': '-> ../data' }, grid);
   const run = await shell("corpgrid run -- find . -name '*.csv'");

@@ -275,9 +275,10 @@ it.for(['in/*.out', '**/*.out'])('loses no output of %s below a link of the proj
     shell(
       `ln -sfn ../ext in; corpgrid run ${flags} --output '${pattern}' --output r.out -- sh -c 'cat in/e.txt ../other | tee in/a.out > r.out'`,
     );
-  expect(await run('')).toMatchObject({ code: 1, stderr: expect.stringContaining('add --input in to get') });
-  const repaired = await run('--input in');
-  expect([repaired.code, (await shell('cat results/in/a.out')).stdout], repaired.stderr).toEqual([0, 'eo']);
+  for (const flags of ['', '--input in']) {
+    const repaired = await run(flags);
+    expect([repaired.code, (await shell('cat results/in/a.out; rm -r results')).stdout], repaired.stderr).toEqual([0, 'eo']);
+  }
 });
 
 it.for(["--each 'd/*' --exclude private", "--input d/l --exclude '**/private/**'", "--each '../private/sub/*' --exclude private"])(

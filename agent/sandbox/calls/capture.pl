@@ -132,7 +132,7 @@ sub open_captured {
   my ($pid, $path, $flags) = @_;
   return lend_terminal($flags) if $input_terminal && $path eq '/dev/tty' && session_of($pid) == session_of('self');
   follow_temporary($path, $flags) if index($path, '/tmp/') >= 0;
-  check_creation($path) if $flags & $O_CREAT;
+  check_right_to_create($path) if $flags & $O_CREAT;
   my $use = !($flags & $O_CREAT) || $path =~ m{/\z} ? 'missing' : ($flags & $O_EXCL_OR_TRUNC) == $O_TRUNC ? 'replaced' : 'created';
   my $is_new = $use eq 'created' && $flags & $O_EXCL;
   # A temporary file has a random name, and depends on no earlier one.
@@ -198,7 +198,7 @@ my %CAPTURE_HANDLERS = (
   },
   create => sub {
     my ($path) = take_path(@_) or return;
-    check_creation($path);
+    check_right_to_create($path);
     my (undef, $type, $real) = use_path($_[0], $path, 'created', 0);
     # The user may have these folders, so the paths in them still count.
     return if $system && ($real eq "$work/results" || $real =~ m{/\.(?:config|local(?:/share)?)\z} && !in_work($real));

@@ -156,8 +156,12 @@ sub examine_folder_of {
 }
 
 sub check_creation {
+  examine_folder_of($_[0]);
+  return check_right_to_create($_[0]);
+}
+
+sub check_right_to_create {
   my $path = shift;
-  examine_folder_of($path);
   return if !%allowed || $path =~ $ignored || -e $path;
   return if is_allowed($path =~ s{[^/]+/*\z}{}r, $MAKE_REG);
   on_denied($path);
