@@ -153,7 +153,9 @@ function errorOf(response: Response, text: string): ServedError {
   const reason = error ?? message ?? detail ?? text.slice(0, 500);
   const seconds = Number(response.headers.get('retry-after'));
   const wait = Number.isFinite(seconds) && seconds > 0 ? { retryAfterMs: Math.min(seconds, 3600) * 1000 } : {};
-  return new ServedError(codeOf(response.status, reason), `${response.status}: ${reason}`, { ...wait, status: response.status });
+  // OpenAI's API also answers 429 when the account's credit is used up, which no retry changes.
+  const code = text.includes('"insufficient_quota"') ? 'UPSTREAM' : codeOf(response.status, reason);
+  return new ServedError(code, `${response.status}: ${reason}`, { ...wait, status: response.status });
 }
 
 /** The statuses with which a server reports that it lacks the route, or that its model does not support the request. */

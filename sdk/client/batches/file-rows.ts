@@ -3,7 +3,7 @@ import { joinChunks } from '#runtime/chunks/fixed-parts.ts';
 import { GridError, ifPossible } from '#runtime/errors.ts';
 import { isUtf8, path, readChunks, realpathSync, system } from '#runtime/files/file-platform.ts';
 
-import { isSecretFile, START_BYTES } from '../file-rules/secrets.ts';
+import { isSecretFile } from '../file-rules/secrets.ts';
 import { sizeText } from '../pack/amounts.ts';
 import { placeOf } from '../pack/find-inputs.ts';
 import { type LeftOut, REASONS, TOOL_FILE, unreadableReason } from '../pack/left-out.ts';
@@ -23,9 +23,11 @@ const SEND = system === 'browser' ? 'add it as a text file outside a folder' : '
 const OMIT = `to omit it, remove it${system === 'browser' ? '' : ' or add --exclude'}`;
 const DECIDE = `to send it, ${SEND}; ${OMIT}`;
 const SENT_IF_NAMED: ReadonlySet<string> = new Set([REASONS.hidden, REASONS.letterCase, REASONS.link]);
+const DOCUMENT = /\.(txt|md|markdown|rst)$/i;
 const SENTENCE_END = /\p{L} \p{L}+[.!?](\s|$)|[。！？]/u;
-/** A word such as `hunter2`, or a line such as `admin: swordfish`. */
-const CREDENTIAL = /(?=[a-z\d]{6})[a-z\d]{0,40}[a-z]\d|^[^\n:=]{1,40}[:=](?!\/\/)[ \t]*\S{6,}[ \t]*$/im;
+/** In a path, these name what a document is about. Any other use of such a word may say what a file holds. */
+const TOPIC =
+  /(reset|forgot|change|lost|expired?)[-_ ](your[-_ ]|my[-_ ])?password|password[-_ ](reset|polic|change|expir|rules|requirement|help)|secret[-_ ](santa|garden|sauce)/gi;
 
 function patternsOf({ folder }: Packing, given: readonly string[]): string[] {
   return given.map((each) => (each.endsWith('/') || isFolder(path.resolve(folder, each)) ? `${each.replace(/\/$/, '')}/**` : each));
@@ -70,7 +72,7 @@ export async function readFileRows(packing: Packing, given: readonly string[]): 
       // The reader of tables would refuse a document that starts with a code block.
       const isPlain = isUtf8(bytes) && !bytes.includes(0) && !/^(%PDF-|\{\\rtf)/.test(bytes.toString('latin1', 0, 5));
       const text = isPlain ? new TextDecoder().decode(bytes) : (await readWhole(source)).lines.join('');
-      if (secrets.has(place) && !isProse(place, text.slice(0, START_BYTES)))
+      if (!named.has(place) && looksSecret(place, text, secrets.has(place)))
         throw new GridError('BAD_SPEC', `the file looks secret; ${DECIDE}`);
       if (!named.has(place) && RESULT_HEADER.test(text))
         throw new GridError('BAD_SPEC', `the file looks like an earlier result; ${DECIDE}`);
@@ -88,11 +90,11 @@ export async function readFileRows(packing: Packing, given: readonly string[]): 
   return [...rows, ...missed];
 }
 
-/** Whether it is a visible `.txt` file that consists mostly of sentences, and that only a word in its path makes look secret. */
-function isProse(place: string, text: string): boolean {
-  if (!/\.txt$/i.test(place) || /(^|\/)\./.test(place) || isSecretFile('document.txt', text)) return false;
-  const sentences = text.split('\n').filter((line) => SENTENCE_END.test(line) || line.trim().split(/ +/).length > 3);
-  return SENTENCE_END.test(text) && sentences.join('').length > text.length / 2 && !CREDENTIAL.test(text);
+/** Unlike a job, a table has the whole text of each file. @param isWithheld what a job would decide */
+function looksSecret(place: string, text: string, isWithheld: boolean): boolean {
+  if (!DOCUMENT.test(place)) return isWithheld || isSecretFile(place, text);
+  const withoutTopic = SENTENCE_END.test(text) ? place.replaceAll(TOPIC, 'topic') : place;
+  return isSecretFile(withoutTopic, text) || isSecretFile(withoutTopic.replace(DOCUMENT, '.txt'), '');
 }
 
 function rowOf(file: string): InputRow {

@@ -68,7 +68,8 @@ export function* tableBytes(table: InputTable, format: TableFormat, names: reado
     return true;
   }
   // Excel reads UTF-8 only after a byte order mark, which other programs take for a part of the first name.
-  const encoding = format === 'jsonl' ? 'utf8' : (table.csv?.encoding ?? (isAscii() ? 'utf8' : 'utf8-mark'));
+  const isOfProgram = table.csv?.lineEnd === '\n';
+  const encoding = format === 'jsonl' ? 'utf8' : (table.csv?.encoding ?? (isOfProgram || isAscii() ? 'utf8' : 'utf8-mark'));
   const bytesOf = (text: string): Uint8Array => Buffer.from(text, encoding === 'utf16' ? 'utf16le' : 'utf8');
   let block = encoding === 'utf8' ? '' : '\uFEFF';
   for (const line of lines()) {

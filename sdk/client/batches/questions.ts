@@ -216,12 +216,20 @@ export function rowFiller(
   // Beside a column whose name starts like JSON, an example could be a mistyped placeholder.
   const allowsJson = !names.some((name) => JSON_START.test(`{${name}`));
   for (const { 0: whole, 1: escaped, 2: doubled, 3: single, input, index } of bracesOf(flags)) {
+    const flag = input === flags.prompt ? '--prompt' : input === flags.query ? '--query' : '--ask';
     if (escaped === undefined && positionOf(doubled ?? single ?? whole) < 0 && !(allowsJson && JSON_START.test(input.slice(index))))
-      throw badFlag('--prompt', `${whole} is not a placeholder of this table`, `${fix}. ${ESCAPING}`);
+      throw badFlag(flag, `${whole} is not a placeholder of this table`, `${fix}. ${ESCAPING}`);
     const name = names[positionOf(doubled ?? single ?? whole)];
     if (name !== undefined && names.indexOf(name) !== names.lastIndexOf(name))
-      throw badFlag('--prompt', `${whole} is ambiguous, because several columns are named "${name}"`, 'rename the one that is meant');
+      throw badFlag(flag, `${whole} is ambiguous, because several columns are named "${name}"`, 'rename the one that is meant');
   }
+  const varying = placeholdersOf({ prompt: (flags.choices ?? []).join() }).find((name) => positionOf(name) >= 0);
+  if (varying !== undefined)
+    throw badFlag(
+      '--choices',
+      `{${varying}} is a placeholder, but all rows have the same choices`,
+      'list the options in the prompt, and their letters here',
+    );
   const positionsIn = (prompt: string): number[] =>
     placeholdersOf({ prompt })
       .map(positionOf)

@@ -62,6 +62,8 @@ export function isPackageSource(path: string): boolean {
 }
 
 export function textOf(bytes: Uint8Array): string {
+  // Windows PowerShell writes UTF-16.
+  if (bytes[0] === 0xff && bytes[1] === 0xfe) return new TextDecoder('utf-16le').decode(bytes);
   // Decoding a binary file as UTF-8 takes ten times as long as reading it.
   return bytes.includes(0) ? Buffer.from(bytes).toString('latin1') : decoder.decode(bytes);
 }

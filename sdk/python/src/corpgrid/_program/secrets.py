@@ -19,7 +19,8 @@ def is_secret_file(path: str) -> bool:
 def has_secret_content(file: Path) -> bool:
     """By its start, as `isSecretFile` of the command line."""
     with file.open("rb") as opened:
-        start = opened.read(16 * 2**10).decode(errors="replace")
+        data = opened.read(16 * 2**10)
+    start = data.decode("utf-16" if data.startswith(b"\xff\xfe") else "utf-8", errors="replace")
     if shared_pattern("privateKey").search(start) or ("\0" not in start and shared_pattern("accessToken").search(start)):
         return True
     if shared_pattern("secretCode").search(file.name):

@@ -7,8 +7,8 @@ const PROSE = 'Open Settings and click Reset.\n';
 it.each([
   ['password-reset.txt', PROSE],
   ['secret-santa.txt', 'Secret Santa\r\n\r\nBudget: $20\r\nEveryone draws a name on the 1st of\r\nDecember, and brings a gift.\r\n'],
-  ['passwords/help.txt', `${PROSE}Then follow the link in the message.\nhttps://example.org/help\n`],
-  ['api-keys.txt', '設定を開いて、リセットをクリックします。\n'],
+  ['forgot-password/1.txt', `From: ann@example.com\nDate: 2024-03-01\n${PROSE}Office365: https://example.org/help\n`],
+  ['password-policy.md', '設定を開いて、リセットをクリックします。\n'],
 ])('the prose of %s is not withheld for a word in its path', async (name, text) => {
   expect((await fakeGrid().run({ [`kb/${name}`]: text }, { each: ['kb'] })).failures).toEqual([]);
 });
@@ -17,6 +17,10 @@ it.each([
   ['passwords.txt', 'ann: pw\nbob: pw\n'],
   ['passwords.txt', `${PROSE.repeat(3)}admin: swordfish\r\n`],
   ['passwords.txt', 'The router accepts hunter2 as the password.\n'],
+  ['creds.txt', 'Do not share this file.\nGmail - ann@example.com - Summer!2024\n'],
+  ['Chrome Passwords.csv', 'name,url,username,password\n'],
+  ['passwords (1).md', PROSE],
+  ['log.md', `${PROSE.repeat(1000)}AKIA${'1'.repeat(16)}\n`],
   ['token.txt', 'abcdefghijklmnop\n'],
   ['secret.txt', 'correct horse battery staple\n'],
   ['secret-codes.txt', `Keep these codes safe.\n${'4839 2011\n'.repeat(8)}`],

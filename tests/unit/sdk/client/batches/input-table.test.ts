@@ -33,3 +33,8 @@ it.each([
 ])('counts repeated and unnamed columns for the limit: case %#', async (text, line) => {
   await expect(fakeGrid().run({ 't.csv': text })).rejects.toThrow(`line ${line} of t.csv has 301 columns`);
 });
+
+it('refuses a placeholder among the choices', async () => {
+  const run = fakeGrid().run({ 't.csv': 'text,A,B\nx,y,z\n' }, { choices: ['answer={A},{B}'] });
+  await expect(run).rejects.toThrow('all rows have the same choices');
+});

@@ -44,9 +44,10 @@ describe('the table that comes back', () => {
   });
 
   it.each([
-    ['n,text\n1,a\n', '{text} é', true],
-    ['n,text\n1,a\n', '{text}', false],
-    ['n,text\né,a\n', '{text} é', false],
+    ['n,text\r\n1,a\r\n', '{text} é', true],
+    ['n,text\n1,a\n', '{text} é', false],
+    ['n,text\r\n1,a\r\n', '{text}', false],
+    ['n,text\r\né,a\r\n', '{text} é', false],
   ])('gets a byte order mark for %j and the answer %s only if the input left the encoding open', async (csv, prompt, isMarked) => {
     expect((await fakeGrid().run({ 't.csv': csv }, { prompt })).text.startsWith('\ufeff')).toBe(isMarked);
   });

@@ -1,6 +1,6 @@
 import { describe, expect, it } from 'vitest';
 
-import { isSecretFile, isSecretPath, isSecretVariable } from '#sdk/client/file-rules/secrets.ts';
+import { isSecretFile, isSecretPath, isSecretVariable, textOf } from '#sdk/client/file-rules/secrets.ts';
 
 import CASES from './cases.json' with { type: 'json' };
 
@@ -98,4 +98,8 @@ it.each([
   ['repo/.git/config', '[http]\n\textraheader = AUTHORIZATION: basic eC1h\n', true],
 ])('judges %s with %j', (name, text, expected) => {
   expect(isSecretFile(name, text)).toBe(expected);
+});
+
+it('finds a token in UTF-16', () => {
+  expect(isSecretFile('out.log', textOf(Buffer.from(`\ufeff${TOKEN}`, 'utf16le')))).toBe(true);
 });
