@@ -17,6 +17,8 @@ const SECRET_LINE = sharedPattern('secretLine');
 const SECRET_WORD = sharedPattern('secretWord');
 const SETTINGS_FILE = sharedPattern('settingsFile');
 const SECRET_CODE = sharedPattern('secretCode');
+const SETTINGS_CODE = sharedPattern('settingsCode');
+const QUOTED_PASSWORD = sharedPattern('quotedPassword');
 const PACKAGE_FILE = sharedPattern('packageFile');
 const PRIVATE_KEY = sharedPattern('privateKey');
 const ACCESS_TOKEN = sharedPattern('accessToken');
@@ -95,16 +97,18 @@ export function isSecretFile(path: string, given: string, isExecutable = false):
   const isHidden = name.startsWith('.');
   if (VARIABLES_FILE.test(name) ? hasSecretVariable(start, isHidden) : isHidden && isSecretPath(name)) return true;
   if (!isPackageFile(path) && !start.includes('\0') && TOKEN_MARKS.some(has) && ACCESS_TOKEN.test(start)) return true;
-  if (SECRET_CODE.test(name) && !isPackageFile(path))
+  const isCode = (SECRET_CODE.test(name) || SETTINGS_CODE.test(name)) && !isPackageFile(path);
+  if (isCode && QUOTED_PASSWORD.test(start)) return true;
+  if (isCode && SECRET_CODE.test(name))
     return [...start.matchAll(TEXT_ASSIGNMENT)].some(([, key, value]) => SECRET_SETTING.test(`${key}=${value}`));
   if ((isExecutable && start.startsWith('#!')) || !(SETTINGS_FILE.test(path) || VARIABLES_FILE.test(name))) return false;
   // In the name of a table, a token is usually a unit of text.
-  const isAboutText = /\.csv$/i.test(name) && !KEY_LIKE.test(start);
+  const isAboutText = /\.csv$|token[_-]\w+\.json$/i.test(name) && !KEY_LIKE.test(start);
   const words = parts.slice(-2).join('/');
   if (SECRET_WORD.test(isAboutText ? words.replaceAll(/token/gi, '') : words)) return true;
   if (!SETTING_MARKS.some(has)) return false;
   const settings = start.replaceAll(/<!--[^]*?(-->|$)/g, '').replaceAll(/^[ \t]*#.*/gm, '');
-  return SECRET_SETTING.test(settings);
+  return SECRET_SETTING.test(settings) || QUOTED_PASSWORD.test(settings);
 }
 
 /** For a file such as `.env`. A variable counts in a comment too, and in a hidden file so does whatever cannot be judged. */

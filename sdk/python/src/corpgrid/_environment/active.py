@@ -46,6 +46,7 @@ def describe_active(prefix: str, workdir: str | None, is_alike: bool, keeps_path
     for package in chosen.copied:
         problems.pop((package.conda or {}).get("name", ""), None)
     files = {f"packages/{path}": file for path, file in {**code.files, **files_of(chosen.copied)}.items()}
+    metadata = [file for root in map(Path, roots) if root.is_absolute() for file in root.glob("*.egg-info/*")]
     entries = [entry for package in chosen.copied for entry in PathDistribution(package.info).entry_points]
     return {
         "request": request,
@@ -53,7 +54,7 @@ def describe_active(prefix: str, workdir: str | None, is_alike: bool, keeps_path
         "files": {path: str(file.resolve()) for path, file in {**files, **_other_files(chosen.copied)}.items()},
         "scripts": {entry.name: entry.value for entry in entries if entry.group == "console_scripts"},
         "importRoots": roots,
-        "outerFiles": [str(file) for file in outer.files.values()],
+        "outerFiles": [str(file) for file in (*outer.files.values(), *metadata)],
     }
 
 
