@@ -14,7 +14,7 @@ import { ModelRefused, requestCancelled } from './errors.ts';
 
 /** The limits of a piece. They double while pieces take less than `QUICK_MS`, because messages and small batches then cost throughput. */
 const PIECE = { inputs: 16, tokens: 2_000 };
-const QUICK_MS = 200;
+const QUICK_MS = 1_000;
 const MAX_SCALE = 8;
 /** An embedding with more inputs counts as pieces even if one piece has them all, and so leaves each replica a slot for queries. */
 const MAX_QUERY_INPUTS = 4;

@@ -186,6 +186,16 @@ it('an output behind two links is not lost', async () => {
   expect(run).toMatchObject({ code: 1, stderr: expect.stringContaining('out/sub') });
 });
 
+it.for([
+  [`printf '#!/bin/sh\\necho $API_TOKEN' > tool`, 'cat tool | sh'],
+  ["echo 'URL=/a/${API_TOKEN}' > .env", 'cat .env'],
+  ["mkdir $FAR/p $FAR/lib; echo 'echo $API_TOKEN' > $FAR/lib/a.sh; cd $FAR/p", 'cat ../lib/a.sh | sh'],
+])('a withheld variable is noticed after %s', async ([setUp, script]) => {
+  const { shell } = await project('echo $FAR > ../far');
+  const run = await shell(`FAR=$(cat ../far); ${setUp}; API_TOKEN=made-up-value corpgrid run -- sh -c '${script}'`);
+  expect(run, run.stderr).toMatchObject({ code: 1, miss: expect.stringContaining('needed the variable API_TOKEN') });
+});
+
 it('says that it cannot search all sources for a withheld variable', async () => {
   const { shell } = await project('for n in $(seq 301); do : > $n.sh; done');
   const run = await shell("API_TOKEN=made-up-value corpgrid run -- sh -c 'for each in *.sh; do . ./$each; done'");

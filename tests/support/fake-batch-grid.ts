@@ -21,7 +21,12 @@ export function fakeGrid(reply: (body: Body) => object = (body) => said(promptOf
   const batches: Batch[] = [];
   const grid = { fingerprint: 'one', context: 256, isIdentified: true, losesResponse: false, reply, files, batches, sent: [] as Body[] };
   /** `signs` are added to each response. */
-  const server = { isOffline: false, signs: {}, listed: undefined as string | undefined };
+  const server = {
+    isOffline: false,
+    signs: {},
+    listed: undefined as string | undefined,
+    kindAfterStart: undefined as ModelKind | undefined,
+  };
   /** Without a reply, a question fails the run. */
   const user = { keeps: undefined as boolean | undefined, questions: [] as string[] };
   const store = (lines: object[]): string | null =>
@@ -39,7 +44,7 @@ export function fakeGrid(reply: (body: Body) => object = (body) => said(promptOf
       if (server.isOffline) throw new GridError('NOT_FOUND', `The model '${id}' does not exist`);
       return {
         id,
-        kind,
+        kind: (batches.length > 0 ? server.kindAfterStart : undefined) ?? kind,
         fingerprint: grid.fingerprint,
         context_length: grid.context,
         weights_identified: grid.isIdentified,

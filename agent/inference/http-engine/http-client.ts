@@ -163,7 +163,8 @@ const UNSUPPORTED_STATUSES: ReadonlySet<number> = new Set([404, 405, 501]);
 
 /** Classifies a server's error, of which only the status and the words are known. */
 export function codeOf(status: number, reason: string): GenerationFailure {
-  if (status === 429) return 'BUSY';
+  // OpenAI's API answers so if one request exceeds the tokens of a minute.
+  if (status === 429) return reason.startsWith('Request too large') ? 'CONTEXT_LENGTH' : 'BUSY';
   // llama-server reports an input that exceeds an encoder's context as its own error.
   if (status === 500 && reason.includes('is too large to process')) return 'CONTEXT_LENGTH';
   // That is also how it reports a chat with an embedding model or an image without a projector, and how servers report the refusal of a template.

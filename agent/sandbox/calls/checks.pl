@@ -12,8 +12,8 @@ my $PACKAGE = qr{^(?|(.*/node(?:_modules|js)?/((?:@[^/]+/)?[^/]+?)(?:\.(?:js|jso
 # A program, a shared library, or a module of Perl or Ruby. Python looks for its settings beside its program.
 my $SEARCHED = qr{/(?:s?bin|games)/[^/.][^/]*(?<!\.cfg|\.txt|_pth)\z|^(?!.*/glibc-hwcaps/).*/(?:lib|ruby/.*)[^/]*\.so[\d.]*\z|\.(?:pm|rb)\z};
 
-# Where users put their own data in an environment, which a built one then lacks.
-my $ADDED_BY_USER = qr{^/corpgrid/env/(?!(?:lib(?:64)?|bin|include|conda-meta)(?:/|\z)|pyvenv\.cfg)};
+# The paths of a built environment at which the user's may have more. Python and the dynamic loader try the others in vain.
+my $ADDED_BY_USER = qr{^/corpgrid/env/(?!(?:lib64|include|conda-meta)(?:/|\z)|.*(?:pyvenv\.cfg|\.so[\d.]*|\b(?:__pycache__|glibc-hwcaps|tls|x86_64|haswell))\z)};
 
 # The fields of `CommandChecks` in ../process-tree.ts. $own_path is emptied when the command has touched it.
 my ($home, $project, $own_path);
@@ -55,6 +55,20 @@ sub check_name {
   return !is_system($path) || index($path, '/..') >= 0;
 }
 
+# The rest of a path below the working directory, the home folder, or the first two folders above the project.
+sub name_as_source {
+  my $real = shift;
+  my @outer = $system && $home ne '/tmp' ? ($home, $project =~ m{^(/[^/]+/[^/]+)}, $project) : ();
+  my ($top) = grep { $_ ne '' && index($real, "$_/") == 0 } $work, is_system($real) ? () : @outer;
+  return defined $top ? substr $real, length $top : undef;
+}
+
+sub is_script {
+  -f $_[0] && sysopen my $file, $_[0], 0 or return;
+  sysread $file, my $start, 2;
+  return $start eq '#!';
+}
+
 sub check_end {
   my ($path, $use, $how, $type, $real) = @_;
   $own_path = '' if index("$real/", "$own_path/") == 0;
@@ -67,10 +81,11 @@ sub check_end {
     return;
   } elsif (%allowed && !in_work($real)) {
     tell_use('missing', $real) if !is_allowed($real);
-  } elsif ($type eq 'file' && !is_own($real) && (in_work($real) || $system && $home ne '/tmp' && index($real, "$home/") == 0)) {
+  } elsif ($type eq 'file' && !is_own($real) && defined(my $name = name_as_source($real))) {
     # Python does not open a source whose bytecode is current.
     my $source = $real =~ s{/__pycache__(/[^./]+)\.[^/]*\.pyc\z}{$1.py}r;
-    return if $how != $STARTS && $source !~ $SOURCE || substr($source, length(in_work($real) ? $work : $home)) =~ $FOREIGN_CODE;
+    my $is_code = $how == $STARTS || $source =~ $SOURCE || $name =~ m{/[^./]+\z} && is_script($real);
+    return if !($is_code && $name !~ $FOREIGN_CODE) && $name !~ m{/\.env(?:\.\w+)?\z};
     if (keys %sources < $MAX_NAMES && length $source < 256) { $sources{$source} = 1 }
     elsif (!$sources{$source}) { tell_use('incomplete', 'sources') }
   }

@@ -157,6 +157,7 @@ export async function runOnTable(options: TableOptions): Promise<void> {
       }
       return planned;
     });
+    if (options.wait && (await run.hasMistakenKind())) return runOnTable(options);
     if (!options.wait && run.batches.length > 0) return printResult(options, summaryOf(run), wayBack(run, options));
     async function onSaved({ edited }: MovedAside): Promise<void> {
       // A trial on the first rows must not drop the answers of the others.

@@ -37,7 +37,8 @@ export function progressMeter(now: () => number = Date.now): (batches: readonly 
     if (batches.every(hasEnded) || done === total) return line;
     const leftMs = first === undefined || done <= first.done ? 0 : ((total - done) * (last.at - first.at)) / (done - first.done);
     const [reason] = batches.flatMap((batch) => batch.retry_reason ?? []);
-    if (reason !== undefined && now() - last.at >= QUIET_MS.refused) return `${line}; the grid retries after: ${reason}`;
+    if (reason !== undefined && now() - last.at >= QUIET_MS.refused)
+      return `${line}; cancel the batch to get these answers now. The grid retries after: ${reason}`;
     if (now() - last.at >= Math.max(QUIET_MS.unexplained, leftMs)) return `${line}; \`corpgrid models\` shows whether the model is ready`;
     return leftMs === 0 ? line : `${line}, about ${roughDuration(Math.ceil(leftMs / 1_000))} left`;
   };

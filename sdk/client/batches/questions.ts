@@ -173,11 +173,17 @@ function vectorQuestion(template: string): Question {
 
 /** The answer in a response as it is stored, or why it is none. */
 export function answerOf(body: ResponseBody, { limits }: Questions): string | Omit<Failure, 'where'> {
-  const hasTokensLeft = (body.usage?.completion_tokens ?? Infinity) < (limits.max_tokens ?? 0);
   const [choice] = body.choices ?? [];
+  // A hosted model may spend its tokens on hidden reasoning, which the grid does not count.
+  const hasText = Boolean(choice?.message?.content || choice?.message?.reasoning_content || choice?.text);
+  const hasTokensLeft = hasText && (body.usage?.completion_tokens ?? Infinity) < (limits.max_tokens ?? 0);
   const isNoise = choice?.message?.reasoning_content === undefined;
   if (isCut(body) && hasTokensLeft)
-    return { isNoise, isLasting: true, reason: 'the answer was cut at the end of the context; ask for a shorter one' };
+    return {
+      isNoise,
+      isLasting: true,
+      reason: 'the answer was cut at the end of the context, or after hidden reasoning; ask for a shorter one, or allow more tokens',
+    };
   const isAmple = (limits.max_tokens ?? 0) >= DEFAULT_MAX_TOKENS;
   if (isCut(body)) return { code: CUT, isNoise: isNoise && isAmple, isLasting: true, reason: 'the answer was cut at the limit of tokens' };
   const score = body.results?.[0]?.relevance_score;

@@ -1,7 +1,7 @@
 import { FILE_LIMIT, MAX_BATCH_LINE_BYTES, MAX_BATCH_LINES } from '#contract/inference/batch-limits.ts';
 import { generatesText } from '#contract/inference/model-kind.ts';
 import { asRelevances } from '#contract/inference/relevance.ts';
-import { GridError } from '#runtime/errors.ts';
+import { GridError, nullIfNotFound } from '#runtime/errors.ts';
 import { sha256Of } from '#runtime/files/file-platform.ts';
 
 import { type Batch, BATCH_ENDPOINTS } from '../api/models.ts';
@@ -194,6 +194,14 @@ export class TableRun {
     if (differ(weights, stored.weights)) return stored;
     const others = [...stored.answers].filter(([id]) => !this.#requests.has(id));
     return { ...stored, answers: new Map([...answers, ...others]), weights: weights ?? stored.weights, model };
+  }
+
+  /** Whether this run has taken the model for a chat model, and its server has since shown another kind. It must then be planned again. */
+  async hasMistakenKind(): Promise<boolean> {
+    const { model, questions } = this.#plan;
+    if (model.kind !== null || this.batches.length === 0 || questions.endpoint !== BATCH_ENDPOINTS.chat) return false;
+    const now = await this.#host.api.callableModel(model.id).catch(nullIfNotFound);
+    return (now?.kind ?? 'chat') !== 'chat';
   }
 
   /** One for each row that lacks an answer. */

@@ -98,7 +98,7 @@ export class JobCapture {
     const isSent = ({ path: name }: LeftOut): boolean => tree.has(path.resolve(base.workdir, name));
     if (this.#preset !== undefined) packing.leftOut.splice(0, Infinity, ...packing.leftOut.filter((each) => !isSent(each)));
     await this.#announce(files, renewed === undefined ? 'what the command may look at' : 'what earlier runs needed');
-    return this.#adopt(files, renewed === undefined && !base.environment?.outerCode?.roots.length);
+    return this.#adopt(files, renewed === undefined && Object.values(base.environment?.outerCode ?? {}).flat().length === 0);
   }
 
   #withPreset(list: CaptureList): CaptureList {
@@ -180,7 +180,8 @@ export class JobCapture {
   }
 
   #save(list: CaptureList): CaptureList {
-    const without = (name: keyof Preset): string[] => [...new Set(list[name]).difference(new Set(this.#preset?.[name]))];
+    const preset = { used: new Set(this.#preset?.used), listed: new Set(this.#preset?.listed) };
+    const without = (name: keyof typeof preset): string[] => list[name].filter((each) => !preset[name].has(each));
     writeCaptureList(this.#listName, { ...list, used: without('used'), listed: without('listed'), cleared: [...this.#secrets.cleared] });
     return list;
   }

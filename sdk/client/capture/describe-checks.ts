@@ -53,7 +53,7 @@ const ALTERNATIVES: Readonly<Partial<Record<Difference['kind'], string>>> = {
   unreadable: '--exclude hides it from the command',
   excluded: 'To exclude only in the project, start the pattern with /. To hide this path too, give it to --exclude',
   connection: 'Shards cannot reach the servers on your own loopback or sockets; --clean accepts a connection that fails',
-  variable: 'For a credential, use --secret',
+  variable: 'For a credential, use --secret. If the command does not need it, start the CLI with env -u NAME',
   untouched: 'Put {file} into the command',
 };
 

@@ -56,5 +56,5 @@ export function presetOf(first: FirstUpload): Preset | undefined {
   const { roots = [], files = [] } = first.environment?.outerCode ?? {};
   const { used, listed } = searchedByPrograms(first);
   const imported = [...new Set([...roots, ...files.map((file) => path.dirname(first.disk.find(file)?.real ?? file))])];
-  return used.length + roots.length === 0 ? undefined : { used: [...used, ...roots, ...files], listed, imported };
+  return used.length + roots.length + files.length === 0 ? undefined : { used: [...used, ...roots, ...files], listed, imported };
 }

@@ -48,6 +48,8 @@ const PackageDescription = z.object({
   scripts: Texts,
   /** The folders of the editable projects that are not copied. They are absolute outside the working directory. */
   importRoots: z.array(z.string()).default([]),
+  /** Likewise, the files and folders of the modules that are in no such folder, by their names. */
+  modules: Texts,
   /** The modules and data of those outside it. */
   outerFiles: z.array(z.string()).default([]),
 });
@@ -115,7 +117,7 @@ async function describe(
 }
 
 /** Python runs this at its start. Unlike PYTHONPATH, it runs .pth files and keeps the standard library first. */
-function siteCustomization(importRoots: readonly string[]): string {
+function siteCustomization({ importRoots, modules }: Pick<PackageDescription, 'importRoots' | 'modules'>): string {
   return `import os, site, sys, sysconfig
 here = os.path.dirname(__file__)
 is_moved = os.path.basename(here) != "${PROJECT_FOLDER}"
@@ -129,7 +131,22 @@ if is_due and is_moved:
     def cache_from_source(path, *args, usual=loading.cache_from_source, **options):
         return ("/tmp/.corpgrid-bytecode" if str(path).startswith(packages) else "") + usual(path, *args, **options)
     loading.cache_from_source = cache_from_source
+class EditableModules:
+    @staticmethod
+    def find_spec(name, path=None, target=None):
+        place = ${JSON.stringify(modules)}.get(name)
+        if place is None:
+            return None
+        from importlib import machinery, util
+        place = os.path.normpath(os.path.join(project, place))
+        file = os.path.join(place, "__init__.py") if os.path.isdir(place) else place
+        if os.path.exists(file):
+            return util.spec_from_file_location(name, file)
+        spec = machinery.ModuleSpec(name, None)
+        spec.submodule_search_locations = [place]
+        return spec if os.path.isdir(place) else None
 if is_due:
+    sys.meta_path.append(EditableModules)
     built = sysconfig.get_path("purelib")
     at = sys.path.index(built) if built in sys.path else len(sys.path)
     sys.path[at:at] = [packages] + [os.path.normpath(os.path.join(project, root)) for root in ${JSON.stringify(importRoots)}]
@@ -146,11 +163,11 @@ function withholdingReason(packing: Packing, name: string, location: string): st
   return isSecretFile(name, startOf(location)) ? 'it looks secret' : undefined;
 }
 
-async function packCopies(packing: Packing, { files, scripts, importRoots }: PackageDescription): Promise<Bundle[]> {
-  if (Object.keys(files).length + importRoots.length === 0) return [];
+async function packCopies(packing: Packing, { files, scripts, importRoots, modules }: PackageDescription): Promise<Bundle[]> {
+  if (Object.keys({ ...files, ...modules }).length + importRoots.length === 0) return [];
   const generated = new Map([
     ...commandFiles(scripts),
-    ['sitecustomize.py', siteCustomization(importRoots)],
+    ['sitecustomize.py', siteCustomization({ importRoots, modules })],
     [PYTHON_STARTUP, RUN_CUSTOMIZATION],
   ]);
   const commands = new Set([...generated.keys(), ...Object.keys(files)].filter((name) => name.startsWith('bin/')));

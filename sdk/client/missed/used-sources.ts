@@ -18,7 +18,7 @@ const CONTEXT_BYTES = 256;
 const USES_ENVIRONMENT = sharedPattern('usesEnvironment');
 const VARIABLE_READ = new RegExp(sharedPattern('variableRead'), 'g');
 /** The files in which `$NAME` is a variable of the environment, by their path or their first line. */
-const EXPANDS_VARIABLES = /(\.((ba|z)?sh|slurm|sbatch|pbs|mk|ya?ml)|[Mm]akefile)$|^#!.*sh\b/;
+const EXPANDS_VARIABLES = /(\.((ba|z)?sh|slurm|sbatch|pbs|mk|ya?ml)|[Mm]akefile|\.env(\.\w+)?)$|^#!.*sh\b/;
 /** Only `${NAME}` reads a variable in these. */
 const SETTINGS = /\.(toml|ini|cfg|conf|properties)$/;
 const COMPILED = /^(\x7fELF|\xca\xfe\xba\xbe)/;

@@ -108,13 +108,29 @@ describe('an active environment', () => {
       expect(stderr).toMatch(/local.py, which was withheld because it looks secret.*lab.local was not sent: it looks secret/s);
     });
 
+    it('finds only the named packages of a flat editable project, also with --cache', async () => {
+      const files = {
+        'lab/pyproject.toml':
+          '[project]\nname = "corpgrid-test-lab"\nversion = "1"\n[tool.setuptools]\npackages = ["lab"]\npackage-dir = {lab = "code"}',
+        'lab/code/__init__.py': 'RATE = 5',
+        'lab/other.py': '',
+        'project/a.py': 'import importlib.util, lab\nprint(lab.RATE, importlib.util.find_spec("other"))',
+      };
+      const runs = ['corpgrid run --cache -- python a.py', 'mkdir ~/lab/nb; cp a.py ~/lab/nb; cd ~/lab; corpgrid run -- python nb/a.py'];
+      const { stdout, stderr } = await inHome(files, [ACTIVATE, 'pip -q install -e ~/lab', ...runs].join('; '), '/var/tmp');
+      expect(stdout, stderr).toBe('5 None\n5 None\n');
+    });
+
     it('has the variables that lead into it, and the user’s own files there', async () => {
-      const setUp = 'mkdir -p ~/venv/share/db; echo 7 > ~/venv/share/db/n; export DB=~/venv/share/db WORKER=~/venv/bin/python';
-      const runs = ['python -V >&2; $WORKER tax.py', 'python -V >&2; cat $DB/n || echo none'].map(
-        (each) => `corpgrid run -- sh -c '${each}'`,
-      );
+      const setUp =
+        'mkdir -p ~/venv/share/db; echo 7 > ~/venv/share/db/n; export DB=~/venv/share/db WORKER=~/venv/bin/python MODULE=$site/rates.py';
+      const runs = [
+        'python -V >&2; $WORKER tax.py',
+        'python -V >&2; cat $DB/n || echo none',
+        'python -V >&2; cat $MODULE || echo none',
+      ].map((each) => `corpgrid run -- sh -c '${each}'`);
       const { stdout, stderr } = await inHome(TAX, [ACTIVATE, setUp, ...runs].join('; '), '/var/tmp');
-      expect(stdout, stderr).toBe('119\n7\n');
+      expect(stdout, stderr).toBe('119\n7\nRATE = 19\n');
     });
 
     it('adds nothing to the project, also after a repair', async () => {

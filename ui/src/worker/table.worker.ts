@@ -5,6 +5,7 @@ import { expose } from 'comlink';
 import { GridError, messageOf } from '#runtime/errors.ts';
 import { planTable, type TableFlags } from '#sdk/client/batches/plan-table.ts';
 import type { TableHost } from '#sdk/client/batches/table-plan.ts';
+import type { TableRun } from '#sdk/client/batches/table-run.ts';
 import { Packing } from '#sdk/client/pack/packing.ts';
 
 import { createGridHttp } from '../live/grid-http.ts';
@@ -56,10 +57,14 @@ const runner = {
       const http = createGridHttp({ base: '', key, fetch: (url, init) => fetch(url, init) });
       // The run recognizes an offline model by the error of `follow`.
       const api = { ...http, callableModel: (id: string) => follow(() => http.callableModel(id), Boolean) };
-      const packing = new Packing('/', { fromFlags: true });
-      const run = await planTable({ api, follow, onProgress, keepsAnswers }, packing, flags);
-      await run.start();
-      await run.finish();
+      let packing: Packing;
+      let run: TableRun;
+      do {
+        packing = new Packing('/', { fromFlags: true });
+        run = await planTable({ api, follow, onProgress, keepsAnswers }, packing, flags);
+        await run.start();
+        await run.finish();
+      } while (await run.hasMistakenKind());
       const content = new Blob(Array.from(run.bytes(format), (bytes) => new Uint8Array(bytes)));
       const notes = [...run.failureNotes('run the form again'), ...packing.warnings];
       return { content, rows: run.rows, failed: run.failures().length, reused: run.counts.reused, notes };

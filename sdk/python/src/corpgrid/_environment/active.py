@@ -41,7 +41,8 @@ def describe_active(prefix: str, workdir: str | None, is_alike: bool, keeps_path
     chosen = selector.chosen
     chosen.copied |= {each for each in chosen.missing if is_alike and not each.conda and each.info.is_relative_to(sys.prefix)}
     request = package_request(selector, packages, [pip_pin(each) for each in tools], conda)
-    code, outer, roots = _unpackaged_code(packages.values(), workdir, keeps_paths)
+    code, outer, in_place = _unpackaged_code(packages.values(), workdir, keeps_paths)
+    roots, modules = _import_places(in_place, workdir)
     problems |= {package.name: why for package, why in chosen.missing.items() if package not in chosen.copied}
     for package in chosen.copied:
         problems.pop((package.conda or {}).get("name", ""), None)
@@ -54,6 +55,7 @@ def describe_active(prefix: str, workdir: str | None, is_alike: bool, keeps_path
         "files": {path: str(file.resolve()) for path, file in {**files, **_other_files(chosen.copied)}.items()},
         "scripts": {entry.name: entry.value for entry in entries if entry.group == "console_scripts"},
         "importRoots": roots,
+        "modules": modules,
         "outerFiles": [str(file) for file in (*outer.files.values(), *metadata)],
     }
 
@@ -75,29 +77,38 @@ def _conda_packages(prefix: Path, is_alike: bool) -> tuple[list[str], dict[str, 
     return pins, problems
 
 
-def _unpackaged_code(packages: Collection[Package], workdir: str | None, keeps_paths: bool) -> tuple[OwnCode, OwnCode, list[str]]:
-    """Editable projects and modules without a package: those to copy, those that keep an outer path, and the folders of all that are not copied."""
+def _unpackaged_code(packages: Collection[Package], workdir: str | None, keeps_paths: bool) -> tuple[OwnCode, OwnCode, dict[Path, str]]:
+    """Editable projects and modules without a package: those to copy, the outer ones, and the names of all that keep their paths."""
     copied, outer = OwnCode(packages), OwnCode(packages)
     sites = {Path(folder).resolve() for folder in [*site.getsitepackages(), site.getusersitepackages()]}
     editable = sorted(name for package in packages if package.is_editable for name in package.modules)
-    roots: list[str] = []
-    in_place: set[str] = set()
+    in_place: dict[Path, str] = {}
     for name in [*(module.name for module in pkgutil.iter_modules() if module.name not in sys.stdlib_module_names), *editable]:
-        for folder in (place.parent.resolve() for place in copied.own_places(name)):
-            if workdir is not None and folder.is_relative_to(workdir) and folder not in sites:
-                roots.append(folder.relative_to(workdir).as_posix())
-                in_place.add(name)
-            elif keeps_paths and name != "corpgrid" and folder not in sites and _is_compared(folder):
-                roots.append(str(folder))
-                in_place.add(name)
+        for place in (each.parent.resolve() / each.name for each in copied.own_places(name)):
+            if workdir is not None and place.is_relative_to(workdir) and place.parent not in sites:
+                in_place[place] = name
+            elif keeps_paths and name != "corpgrid" and place.parent not in sites and _is_compared(place):
+                in_place[place] = name
                 outer.add([name])
             else:
                 copied.add([name])
     copied.add_unimported()
     outer.add_unimported()
     # A copied module may import one of the others.
-    copied.files = {path: file for path, file in copied.files.items() if path.partition("/")[0].removesuffix(".py") not in in_place}
-    return copied, outer, list(dict.fromkeys(roots))
+    names = set(in_place.values())
+    copied.files = {path: file for path, file in copied.files.items() if path.partition("/")[0].removesuffix(".py") not in names}
+    return copied, outer, in_place
+
+
+def _import_places(in_place: dict[Path, str], workdir: str | None) -> tuple[list[str], dict[str, str]]:
+    """The folders on Python's path, and the modules that an import hook finds instead, as that of setuptools does in a flat project."""
+
+    def path_of(place: Path) -> str:
+        return place.relative_to(workdir).as_posix() if workdir is not None and place.is_relative_to(workdir) else str(place)
+
+    searched = {Path(folder).resolve() for folder in sys.path}
+    roots = dict.fromkeys(path_of(place.parent) for place in in_place if place.parent in searched)
+    return list(roots), {name: path_of(place) for place, name in in_place.items() if place.parent not in searched}
 
 
 def _is_compared(folder: Path) -> bool:

@@ -275,6 +275,7 @@ describe('a misbehaving server', () => {
     ['an error page of a proxy', (response) => response.writeHead(502).end('<html>bad gateway</html>'), 'UPSTREAM'],
     ['an error in the stream', events([TEXT[1], { error: { code: 500, message: 'out of memory', type: 'server_error' } }]), 'ENGINE'],
     ['an exhausted quota', json({ error: { message: 'no credit', code: 'insufficient_quota' } }, 429), 'UPSTREAM'],
+    ['a request above the rate limit', json({ error: { message: 'Request too large for m' } }, 429), 'CONTEXT_LENGTH'],
     ['too many requests', json({ error: { message: 'slow down' } }, 429, { 'retry-after': '2' }), 'BUSY'],
     ['an invalid grammar', json({ error: { message: 'failed to parse grammar' } }, 400), 'GRAMMAR'],
     ['a context that is too small', json({ error: { message: 'the request exceeds the available context size' } }, 400), 'CONTEXT_LENGTH'],

@@ -27,7 +27,7 @@ it('names a lasting refusal in place of the time left', () => {
   at(0, 1);
   expect([at(1, 98, '429: quota'), at(6, 98, '429: quota'), at(7, 99)]).toEqual([
     '98 of 100 requests answered, about 1s left',
-    '98 of 100 requests answered; the grid retries after: 429: quota',
+    '98 of 100 requests answered; cancel the batch to get these answers now. The grid retries after: 429: quota',
     '99 of 100 requests answered, about 1s left',
   ]);
 });

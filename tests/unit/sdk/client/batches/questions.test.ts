@@ -63,3 +63,21 @@ describe.each(['embeddings', 'rerank'] as const)('--truncate with a model for %s
     expect((await grid.run(files, { query, truncate })).failures).toHaveLength(truncate ? 0 : 1);
   });
 });
+
+it.for([
+  ['embeddings', true],
+  ['chat', false],
+  [undefined, false],
+] as const)('a run knows whether a server that starts as %s needs another plan', async ([kind, expected]) => {
+  const grid = fakeGrid(undefined, null);
+  grid.server.kindAfterStart = kind;
+  const run = await grid.plan({ 't.csv': 'n,text\n1,a\n' }, {});
+  await run.start();
+  await run.finish();
+  expect(await run.hasMistakenKind()).toBe(expected);
+});
+
+it('blames the limit of tokens for an answer that hidden reasoning has used up', async () => {
+  const grid = fakeGrid(() => ({ choices: [{ finish_reason: 'length', message: { content: '' } }], usage: { completion_tokens: 4 } }));
+  expect((await grid.run({ 't.csv': 'n,text\n1,a\n' }, {})).failures).toMatchObject([{ code: 'cut' }]);
+});

@@ -101,6 +101,8 @@ it.each([
   ['en.json', '{\n  "password": "Password"\n}', false],
   ['models.yaml', 'api_key: os.environ/OPENAI_API_KEY\nsecret: YOUR_SECRET_HERE\npassword: changeme\n', false],
   ['token_counts.json', '{"the": 7}', false],
+  ['db.yml', 'password: "!SunshineDay"', true],
+  ['selectors.json', '{"password": "#passwordField"}', false],
   ['env.sh', 'export DB_PASS=Tr0ub4dor\n', true],
   ['build.ini', 'first_pass = analysis\n', false],
   ['terraform.tfvars', 'db_password = "Tr0ub4dor"\n', true],

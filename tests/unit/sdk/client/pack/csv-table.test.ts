@@ -103,6 +103,10 @@ describe('a CSV file', () => {
     expect([tableOf(job).columns, tableOf(job).count]).toEqual([['action', 'file'], 3]);
   });
 
+  it('loses no rows of a single column above such a value', async () => {
+    expect(tableOf(await pack('action\ncopy\nprint\nmove\n', ['awk', '{print}'])).count).toBe(3);
+  });
+
   it('is parsed across chunks', async () => {
     const rows = Array.from({ length: 3000 }, (_, n) => [`${n}`, `line\n${'é'.repeat(n % 60)}`]);
     const job = await pack(`rate,mode\n${rows.map(([rate, mode]) => `${rate},"${mode}"\n`).join('')}`);
