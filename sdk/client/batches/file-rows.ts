@@ -27,7 +27,9 @@ const DOCUMENT = /\.(txt|md|markdown|rst)$/i;
 const SENTENCE_END = /\p{L} \p{L}+[.!?](\s|$)|[。！？]/u;
 /** In a path, these name what a document is about. Any other use of such a word may say what a file holds. */
 const TOPIC =
-  /(reset|forgot|change|lost|expired?)[-_ ](your[-_ ]|my[-_ ])?password|password[-_ ](reset|polic|change|expir|rules|requirement|help)|secret[-_ ](santa|garden|sauce)/gi;
+  /(?<![a-z])((reset(ting)?|forgot(ten)?|chang(e|ing)|lost|expired?)-((your|my|an?|the)-)?password(?!s)|password-(reset|polic|change|expir|rules|requirement|help)|secret-(santa|garden|sauce)|token(?=.*\.md$)|passwords(?=\/.*\.md$))/gi;
+/** As in “Your password is Xk9mP2vLq8”. */
+const STATED_PASSWORD = /password\W{0,4}( is |[:=])\W{0,4}(?=\S{0,30}\d)(?=\S{0,30}[a-z])[^\s/]{8}/i;
 
 function patternsOf({ folder }: Packing, given: readonly string[]): string[] {
   return given.map((each) => (each.endsWith('/') || isFolder(path.resolve(folder, each)) ? `${each.replace(/\/$/, '')}/**` : each));
@@ -92,9 +94,10 @@ export async function readFileRows(packing: Packing, given: readonly string[]): 
 
 /** Unlike a job, a table has the whole text of each file. @param isWithheld what a job would decide */
 function looksSecret(place: string, text: string, isWithheld: boolean): boolean {
-  if (!DOCUMENT.test(place)) return isWithheld || isSecretFile(place, text);
-  const withoutTopic = SENTENCE_END.test(text) ? place.replaceAll(TOPIC, 'topic') : place;
-  return isSecretFile(withoutTopic, text) || isSecretFile(withoutTopic.replace(DOCUMENT, '.txt'), '');
+  if (!DOCUMENT.test(place)) return isWithheld || isSecretFile(place.replaceAll(' ', '-'), text);
+  const words = place.replaceAll(/[_ ]/g, '-');
+  const withoutTopic = SENTENCE_END.test(text) ? words.replaceAll(TOPIC, 'topic') : words;
+  return STATED_PASSWORD.test(text) || isSecretFile(withoutTopic, text) || isSecretFile(withoutTopic.replace(DOCUMENT, '.txt'), '');
 }
 
 function rowOf(file: string): InputRow {

@@ -92,7 +92,7 @@ function findHeader(rows: readonly Row[], wanted: readonly string[]): { readonly
     const resolve = resolverOf(row.cells.map((cell) => columnNameOf(cell).replace(/^"(.*)"$/, '$1')));
     const matches = wanted.filter((name) => resolve(name) !== undefined).length;
     // One value may equal a placeholder by chance, so one match counts only below rows that look like titles.
-    const isTitle = ({ filled }: Row): boolean => filled < row.filled || (filled === 1 && row.followsBlank);
+    const isTitle = ({ filled }: Row): boolean => filled < row.filled || (filled === 1 && at === 1 && row.followsBlank);
     return matches > 1 || rows.slice(0, at).every(isTitle) ? matches : 0;
   });
   const matches = Math.max(0, ...matchesOf);

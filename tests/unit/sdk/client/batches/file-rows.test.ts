@@ -8,6 +8,9 @@ it.each([
   ['password-reset.txt', PROSE],
   ['secret-santa.txt', 'Secret Santa\r\n\r\nBudget: $20\r\nEveryone draws a name on the 1st of\r\nDecember, and brings a gift.\r\n'],
   ['forgot-password/1.txt', `From: ann@example.com\nDate: 2024-03-01\n${PROSE}Office365: https://example.org/help\n`],
+  ['changing your password.md', PROSE],
+  ['passwords/faq.md', PROSE],
+  ['mail.txt', 'Join at https://zoom.example/j/123?pwd=aB3dEf9hIjK'],
   ['password-policy.md', '設定を開いて、リセットをクリックします。\n'],
 ])('the prose of %s is not withheld for a word in its path', async (name, text) => {
   expect((await fakeGrid().run({ [`kb/${name}`]: text }, { each: ['kb'] })).failures).toEqual([]);
@@ -21,6 +24,11 @@ it.each([
   ['Chrome Passwords.csv', 'name,url,username,password\n'],
   ['passwords (1).md', PROSE],
   ['log.md', `${PROSE.repeat(1000)}AKIA${'1'.repeat(16)}\n`],
+  ['exchange-passwords.txt', `${PROSE}ann Xk9mP2vLq8`],
+  ['password-reset.txt', 'Your temporary password is Xk9mp2vLq8.'],
+  ['notes.md', 'password: Xk9mp2vLq8'],
+  ['wifi password.txt', 'bank,ann,Xk9mP2vLq8'],
+  ['Passwords 2024.csv', 'bank,ann,Xk9mP2vLq8'],
   ['token.txt', 'abcdefghijklmnop\n'],
   ['secret.txt', 'correct horse battery staple\n'],
   ['secret-codes.txt', `Keep these codes safe.\n${'4839 2011\n'.repeat(8)}`],
