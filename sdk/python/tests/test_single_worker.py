@@ -531,3 +531,31 @@ def test_the_state_of_a_detached_map_does_not_start_again(grid: LocalGrid, monke
         *first, last = executor.collect("map", return_exceptions=True)
     assert first == [(1, 0), (2, 0)]
     assert "lacks the state" in last.message if is_lost else last == (3, 0)
+
+
+@pytest.mark.parametrize("ending", ["size", "restart"])
+@pytest.mark.parametrize("outputs", [None, ["out/**"]])
+def test_a_batch_that_ends_early_has_the_files_of_compiled_code(
+    monkeypatch: pytest.MonkeyPatch, ending: str, outputs: list[str] | None
+) -> None:
+    def hurry() -> None:
+        calls, time = sys.modules["corpgrid._worker.calls"], sys.modules["time"]
+        finish, time.perf_counter = calls.Runner._finish, lambda: 0
+        calls.Runner._finish = lambda runner, *args, **kwargs: finish(runner, *args, **kwargs) or vars(runner).update(_scan_seconds=1)
+
+    def write(number: int) -> None:
+        ctypes.CDLL(None).creat(b"out/%d.compiled" % number, 0o644)
+        Path(f"out/{number}").write_bytes(bytes(3 * 2**19 if ending == "size" else 1))
+
+    def take(_: object, waiting: Any, *__: object) -> tuple[list[Any], int]:
+        return [waiting.popleft() for _ in range(len(waiting))], 0
+
+    monkeypatch.setattr("corpgrid._batches.Batcher.take", take)
+    Path("out").mkdir()
+    found: list[bool] = []
+    tasks = 3 if ending == "restart" else None
+    with corpgrid.Executor(1, initializer=hurry, outputs=outputs, max_tasks_per_child=tasks) as executor, executor._dispatcher._lock:
+        for number in range(7):
+            names = f"out/{number}", f"out/{number}.compiled"
+            executor.submit(write, number).add_done_callback(lambda _, names=names: found.extend(map(os.path.exists, names)))
+    assert found == [True] * 14

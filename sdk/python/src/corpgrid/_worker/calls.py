@@ -79,6 +79,30 @@ class Shard:
         return kept.file_set(flags + self.records, self.kept_files) if self.kept_files else [flags, self.records]
 
 
+@dataclass
+class _Ended:
+    """The last call of a shard so far."""
+
+    start: int
+    """The place of its records."""
+    outcome: Outcome
+    payload: bytes | bytearray
+    seconds: float
+    has_waited: bool
+    additions: dict[Outcome, Any] = field(default_factory=dict)
+    is_scanned: bool = False
+    """Whether they have all files that this call and the earlier ones have left."""
+
+    def add(self, kind: Outcome, value: Any) -> None:
+        self.additions[kind] = _joined(self.additions[kind], value) if kind in self.additions else value
+
+
+def _joined(first: Any, second: Any) -> Any:
+    if type(first) is tuple:
+        return tuple(map(_joined, first, second))
+    return first + second if type(first) is list else first | second
+
+
 class Runner:
     def __init__(
         self,
@@ -140,6 +164,7 @@ class Runner:
     def run(self, shard: Shard, mark: Callable[[int], object]) -> bool:
         """Returns False if a new process must run the rest."""
         begin = last = time.perf_counter()
+        ended, is_finished = None, True
         for item in range(shard.finished, len(shard.calls)):
             call = shard.calls[item]
             try:
@@ -151,7 +176,8 @@ class Runner:
                     outcome, payload = self._failed_start or self._call(shard, *call)
             except script_state.Outdated:
                 # Where a process cannot be forked, a restart would lose the finished calls.
-                return item > 0 and not shard.is_whole and sys.platform == "win32"
+                is_finished = item > 0 and not shard.is_whole and sys.platform == "win32"
+                break
             has_waited = waits != count_waits()
             self._absent.forget_call()
             shard.has_history |= item == 0 and self._calls > 0
@@ -165,46 +191,49 @@ class Runner:
             # Compiled code may have written a file. With many files and short calls, only the last call of a batch looks for it.
             is_hurried = not (is_last or background.has_started or self._scan_seconds < max(0.002, now - last))
             scans = is_last or self._folder.needs_scan or (has_waited and not is_hurried)
-            self._finish(shard, outcome, payload, now - last, scans, has_waited, is_hurried)
+            self._finish(shard, ended := _Ended(len(shard.records), outcome, payload, now - last, has_waited), scans, is_hurried)
             shard.finished, last = item + 1, time.perf_counter()
             if is_last or (not shard.is_whole and len(shard.records) > BATCH_BYTES):
                 break
-        return True
+        if ended and not ended.is_scanned:
+            self._finish(shard, ended, scans=True, is_hurried=False)
+        return is_finished
 
-    def _finish(
-        self, shard: Shard, outcome: Outcome, payload: bytes | bytearray, seconds: float, scans: bool, has_waited: bool, is_hurried: bool
-    ) -> None:
-        """Records the call, and what it has left."""
+    def _finish(self, shard: Shard, call: _Ended, scans: bool, is_hurried: bool) -> None:
+        """Records the call, and what it has left. A second time, it adds what a further scan finds."""
         start = time.perf_counter()
         searches = self._folder.searches.take(counts=shard.is_whole)
         printed = self._output.take_held(is_thorough=scans)
-        room = self._limit - (shard.last_kept_bytes if outcome == Outcome.KEPT else len(payload)) - sum(len(data) for _, data in printed)
+        used = max(shard.last_kept_bytes if call.outcome == Outcome.KEPT else len(call.payload), len(shard.records) - call.start)
+        room = self._limit - used - sum(len(data) for _, data in printed)
         outputs = None
         try:
             if printed and room < 0:
                 printed = []
                 raise OversizeError
             if scans or self._folder.patterns:
-                outputs = self._folder.take_outputs(max(0, room), scans, payload, shard.turn is not None, is_hurried)
+                outputs = self._folder.take_outputs(max(0, room), scans, call.payload, shard.turn is not None, is_hurried)
                 self._scan_seconds = self._scan_seconds if is_hurried else time.perf_counter() - start
         except OversizeError:
-            outcome, payload = Outcome.TOO_LARGE, b""
+            call.outcome, call.payload = Outcome.TOO_LARGE, b""
         except (OSError, GridError) as error:
-            outcome, payload = Outcome.RAISED, self._describe(error)
-        shard.add(outcome, seconds, payload)
+            call.outcome, call.payload = Outcome.RAISED, self._describe(error)
+        call.is_scanned = scans and not is_hurried
         if self._folder.dropped:
-            shard.add(Outcome.DROPPED, 0, encode(self._folder.dropped, sys.maxsize))
+            call.add(Outcome.DROPPED, self._folder.dropped)
             self._folder.dropped = {}
         if has_outputs := bool(outputs and outputs[0]):
-            shard.add(Outcome.FILES, 0, encode(outputs, sys.maxsize))
-            # The batch ends here, without a scan of all files.
-            self._folder.deletions.may_lose_data |= (is_hurried or not scans) and not shard.is_whole and len(shard.records) > BATCH_BYTES
+            call.add(Outcome.FILES, outputs)
         searches = self._folder.take_exclusive() + searches
-        if any(report := ([*map(tuple, searches)], *self._folder.take_changes(), self._folder.take_loss(has_outputs))) or has_waited:
+        if any(report := ([*map(tuple, searches)], *self._folder.take_changes(), self._folder.take_loss(has_outputs))) or call.has_waited:
             shard.has_report = True
-            shard.add(Outcome.REPORT, 0, encode(report, sys.maxsize))
+            call.add(Outcome.REPORT, report)
         if printed:
-            shard.add(Outcome.PRINTED, 0, encode(printed, sys.maxsize))
+            call.add(Outcome.PRINTED, printed)
+        del shard.records[call.start :]
+        shard.add(call.outcome, call.seconds, call.payload)
+        for kind, value in call.additions.items():
+            shard.add(kind, 0, encode(value, sys.maxsize))
 
     def _call(
         self, shard: Shard, function: Pickled, arguments: Pickled, settings: Pickled, control: Control, inputs: Inputs | None
