@@ -180,3 +180,54 @@ def test_an_open_database_with_a_refused_change_is_not_used() -> None:
         assert "Close that file" in str(executor.submit(query, "select * from t").exception())
         executor.submit(lambda: vars(sys).pop("db").close()).result()
         assert executor.submit(query, "select * from t").result() == []
+
+
+def relink(target: str) -> None:
+    Path("latest").unlink(missing_ok=True)
+    os.symlink(target, "latest")
+
+
+@pytest.mark.parametrize("workers", [1, 2])
+@pytest.mark.parametrize("files", [None, ["."]])
+def test_a_link_to_a_folder_is_not_stale_after_the_program_has_changed_it(workers: int, files: list[str] | None) -> None:
+    def look() -> object:
+        return os.path.exists("latest") and {path.name: path.read_text() for path in Path("latest").iterdir()}
+
+    write({"v1/a": "1", "v2/a": "2", "v2/b": "3"})
+    relink("v1")
+    changes = [int, lambda: relink("v2"), lambda: write({"v3/a": "4"}) or relink("v3"), lambda: os.remove("latest"), lambda: relink("v1")]
+    with corpgrid.Executor(workers, files=files) as executor:
+        for change in changes:
+            change()
+            assert executor.submit(look).result() == look()
+
+
+@pytest.mark.parametrize("is_link", [False, True])
+def test_a_single_worker_misses_what_it_lacks_in_place_of_a_link(is_link: bool) -> None:
+    write({"v1/a": "1", ".hidden/a": "2"})
+    relink("v1")
+    with corpgrid.Executor(1) as executor:
+        assert executor.submit(lambda: Path("output").touch() or os.path.exists("latest/a")).result()
+        os.remove("latest")
+        (os.symlink if is_link else shutil.copytree)(".hidden", "latest")
+        assert "found no latest/a" in str(executor.submit(os.path.exists, "latest/a").exception())
+
+
+@pytest.mark.parametrize("workers", [1, 2])
+@pytest.mark.parametrize("is_of_call", [False, True])
+def test_calls_resume_from_a_link_to_the_last_output(workers: int, is_of_call: bool) -> None:
+    def train(number: int) -> int:
+        weight = int(Path("latest/w").read_text()) + len(os.listdir("latest")) if os.path.exists("latest/w") else 0
+        write({f"runs/{number}/w": str(weight)})
+        if is_of_call:
+            relink(f"runs/{number}")
+        return weight
+
+    write({"runs/first/w": "-1"})
+    if not is_of_call:
+        relink("runs/first")
+    with corpgrid.Executor(workers) as executor:
+        for number in range(4):
+            assert executor.submit(train, number).result() == number
+            if not is_of_call:
+                relink(f"runs/{number}")

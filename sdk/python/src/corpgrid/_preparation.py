@@ -221,7 +221,7 @@ class Session:
         with self._lock:
             delivered, self.outputs.versions = self.outputs.versions, {}
             self._versions.update(delivered)
-            self.inputs.sent.update(delivered)
+            self.inputs.sent.note_delivered(delivered.keys(), self.outputs.links, self._options.cwd)
             undelivered, self.outputs.undelivered = self.outputs.undelivered, set()
             touched = [Update(name, is_doubt=not is_removed) for name, is_removed in self.leftovers.take_touched().items()]
             if not self.has_unexamined_files and not undelivered:

@@ -13,7 +13,7 @@ from .._program.secrets import has_secret_content, is_secret_file
 from .._worker.messages import Layout
 from .._worker.patterns import REPLACED_FOLDER, is_cache, literal_start
 from .._worker.system import descriptors_of
-from .links import Links
+from .links import Links, SentPaths
 from .project import Listing, is_of_tool
 from .record import MIRROR, Miss, Origin
 
@@ -45,14 +45,13 @@ class Inputs:
         """For the new and changed files that a single worker gets unasked."""
         self._missed: set[Path] = set()
         """The paths for which calls have asked by name."""
-        self._links: dict[Path, Path] = {}
+        self._links: list[Path] = []
+        """The project's links to folders."""
         self._listed: set[Path] = set()
         """The entries that a call has listed, and that cannot be sent."""
         self.names: list[Path] = []
-        """The folders, stand-ins and linked files of the last `place`."""
-        self.links: dict[Path, tuple[str, Path]] = {}
-        """Those of the last `place`."""
-        self.sent: set[Path] = set()
+        """The folders, stand-ins, links and linked files of the last `place`."""
+        self.sent = SentPaths()
         """That of `origin`. It follows the files of a single worker."""
         origin = _origin_of(cwd, cwd, [cwd])
         self.origin = origin._replace(places=[(f"{MIRROR}/{cwd.name}/", cwd), *origin.places])
@@ -127,12 +126,15 @@ class Inputs:
         return {file: sizes[file] for file in (*not_ignored(self._cwd, [*sizes]), *filter(was_returned, sizes))} | markers
 
     def _include(self, listing: Listing, files: set[Path], folders: set[Path]) -> None:
-        cwd = self._cwd
         self._added |= {path for path in files | folders if self._may_add(path)}
         self._seen.update((folder, _names_in(folder)) for folder in folders & self._added)
         links = (each for each in map(Path, listing.withheld) if each.name[0] != "." and each.is_symlink() and self._may_add(each))
-        targets = {each: cwd / each.resolve().relative_to(cwd.resolve()) for each in links if each.is_dir()}
-        self._links = {link: target for link, target in targets.items() if target in self._added and link.parent in self._added}
+        self._links = [link for link in links if link.is_dir() and link.parent in self._added]
+
+    def _added_links(self) -> dict[Path, Path]:
+        """Those that lead to an added folder now, with it. A call misses any other."""
+        follow = Links(self._cwd).follow
+        return {link: follow(link) for link in self._links if link.is_dir() and link.is_symlink() and follow(link) in self._added}
 
     def _postpone(self, files: Iterable[Path]) -> None:
         """The next `add_new` finds them again."""
@@ -180,7 +182,7 @@ class Inputs:
 
     def _linked(self) -> set[Path]:
         """The added paths as the links to folders show them."""
-        pairs = itertools.product(self._links.items(), self._added)
+        pairs = itertools.product(self._added_links().items(), self._added)
         return {link / path.relative_to(target) for (link, target), path in pairs if path.is_relative_to(target)}
 
     def _may_add(self, path: Path) -> bool:
@@ -212,7 +214,7 @@ class Inputs:
         script = Path(os.path.abspath(main)).parent if main else cwd
         named, linked = list(self._named(False)), Links(cwd)
         real = {linked.follow(path) for path in files}
-        for path in (*named, *self._links):
+        for path in (*named, *self._added_links()):
             linked.follow(path)
         named += [target for _, target in linked.found.values() if not target.is_relative_to(cwd)]
         folders = [cwd, *([script] if any(path.is_relative_to(script) for path in named) else [])]
@@ -242,13 +244,12 @@ class Inputs:
         )
         stand_ins = {path: path.stat() for path in sorted(unsent) if path.is_file()}
         made += [*filter(Path.is_dir, unsent), *{path.parent for path in stand_ins}]
-        self.names = sorted({*made, *stand_ins, *real.symmetric_difference(files)})
-        self.links = dict(linked.found)
+        self.names = sorted({*made, *stand_ins, *real.symmetric_difference(files), *linked.found})
 
         def name_of(path: Path) -> str:
             """The links to other unsent paths count as their targets."""
-            link = next((each for each in (*reversed(path.parents), path) if each in self.links), None)
-            return name_of(self.links[link][1] / path.relative_to(link)) if link else Path(os.path.relpath(path, cwd)).as_posix()
+            link = next((each for each in (*reversed(path.parents), path) if each in linked.found), None)
+            return name_of(linked.found[link][1] / path.relative_to(link)) if link else Path(os.path.relpath(path, cwd)).as_posix()
 
         names = sorted({*map(name_of, made)})
         layout = Layout(place_of(cwd), outermost, translates, f"{beside}/{os.path.basename(main or '-')}", self._outputs, names)
@@ -259,13 +260,14 @@ class Inputs:
         layout = layout._replace(
             start=os.path.relpath(earlier[0] if earlier else cwd, cwd).replace(os.sep, "/"), modules=modules, umask=_umask()
         )
-        found = [(link.relative_to(cwd).as_posix(), text, name_of(target)) for link, (text, target) in self.links.items()]
+        found = [(link.relative_to(cwd).as_posix(), text, name_of(target)) for link, (text, target) in linked.found.items()]
         details = [(name_of(path), each.st_size, each.st_mtime_ns) for path, each in stand_ins.items()]
         # The sandbox takes the outermost ones that it has room for.
         steps = {each for root in roots if root.is_dir() for each in (root, *root.parents) if each.is_relative_to(base)}
         mounts = [(place_of(each), str(each)) for each in sorted(steps, key=lambda each: (len(each.parts), each)) if os.name == "posix"]
         layout = layout._replace(links=found, stand_ins=details, mounts=mounts[:32])
-        sent = {*files, *real, *self.links, *own_files.values(), *made, *self._linked()}
+        sent = SentPaths([*files, *real, *linked.found, *own_files.values(), *made, *self._linked()])
+        sent.links.update(linked.found)
         sent |= {each for folder in {path.parent for path in sent} for each in (folder, *folder.parents)}
         origin, self.sent = _origin_of(cwd, base, [*code, base.parent]), sent
         self.origin = origin._replace(

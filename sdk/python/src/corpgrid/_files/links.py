@@ -1,6 +1,7 @@
 """Finds the symbolic links on the way to a sent path, so that workers have them as links."""
 
 import os
+from collections.abc import Iterable, Set
 from pathlib import Path
 
 _MAX_LINKS = 40
@@ -26,3 +27,32 @@ class Links:
                 self._real[path] = self.follow(target, depth + 1)
                 self.found[own] = text, self._real[path]
         return self._real[path]
+
+
+class SentPaths(set[Path]):
+    """The files and folders that workers have. A path through one of their links is among them if its target is."""
+
+    def __init__(self, paths: Iterable[Path] = ()) -> None:
+        super().__init__(paths)
+        self.links: dict[Path, tuple[str, Path]] = {}
+        """As in `Links.found`."""
+
+    def __contains__(self, path: object) -> bool:
+        has = super().__contains__
+        if has(path) or not self.links or not isinstance(path, Path):
+            return has(path)
+        return any(has(self.links[each][1] / path.relative_to(each)) for each in path.parents if each in self.links)
+
+    def forget_links(self, changed: Iterable[Path]) -> None:
+        """Of those that are links, with the paths through them."""
+        for link in self.links.keys() & changed:
+            del self.links[link]
+            self.difference_update([path for path in self if link in path.parents])
+
+    def note_delivered(self, paths: Set[Path], made: Set[Path], project: Path) -> None:
+        """A single worker keeps what its calls have written, also the links that they have `made`."""
+        self.forget_links(path for path in self.links.keys() & paths if path in made or not path.is_symlink())
+        self.update(paths)
+        for link in paths & made:
+            (links := Links(project)).follow(link)
+            self.links.update({link: links.found[link]} if link in links.found else {})

@@ -25,7 +25,8 @@ def upload_updates(
     """A file that is not `named` may become a stand-in. The worker first loses the `removed` paths."""
     updates = [Update(Path(os.path.relpath(path, inputs.origin.project)).as_posix(), is_undo=path in undone) for path in sorted(removed)]
     contents: dict[str, Path] = {}
-    project, links, targets = inputs.origin.project, Links(inputs.origin.project), {target for _, target in inputs.links.values()}
+    project, links, targets = inputs.origin.project, Links(inputs.origin.project), {target for _, target in inputs.sent.links.values()}
+    inputs.sent.forget_links(changed)
     # The worker has no place for a new target outside the project, so such a link becomes a copy.
     real = {path: links.follow(path) if path.exists() else path for path in changed}
     real = {path: each if project in each.parents or targets & {each, *each.parents} else path for path, each in real.items()}
@@ -47,7 +48,9 @@ def upload_updates(
         else:
             inputs.sent.discard(path)
     for link, (text, target) in links.found.items():
-        if link not in real.values() and (link in changed or inputs.links.get(link) != (text, target)):
-            inputs.links[link] = text, target
+        if link not in real.values() and inputs.sent.links.get(link) != (text, target):
+            inputs.sent.forget_links([link])
+            inputs.sent.links[link] = text, target
+            inputs.sent.add(link)
             updates.append(Update(link.relative_to(project).as_posix(), stat.S_IFLNK, link=(text, os.path.relpath(target, project))))
     return updates, [upload_file_set(connection, contents)] if contents else []
