@@ -496,3 +496,17 @@ def test_a_binary_file_with_a_path_of_the_worker_raises() -> None:
     write({"a": ""})
     assert "relative paths" in run(lambda: Path("b").write_bytes(pickle.dumps(os.path.abspath("a"))), files="a").fix
     assert not Path("b").exists()
+
+
+@pytest.mark.slow
+def test_a_result_does_not_name_a_cache_of_the_workers_home(tmp_path_factory: pytest.TempPathFactory) -> None:
+    def fetch(result_of: Callable[[Path], object]) -> object:
+        if not (file := Path.home() / ".cache/app/a").exists():
+            write({str(file): "text"})
+        return result_of(file)
+
+    with corpgrid.Executor(1, env=dict.fromkeys(("HOME", "TMPDIR"), str(tmp_path_factory.mktemp("sandbox")))) as executor:
+        for result_of in (Path, str, lambda file: {"folder": file.parent}):
+            assert "cache of the worker" in str(executor.submit(fetch, result_of).exception())
+        assert executor.submit(fetch, Path.read_text).result() == "text"
+        assert executor.submit(tempfile.gettempdir).exception() is None

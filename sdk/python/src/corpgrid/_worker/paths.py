@@ -3,6 +3,7 @@
 import operator
 import os
 import pathlib
+import sys
 from collections.abc import Callable
 from typing import Any
 
@@ -17,7 +18,8 @@ mounts: dict[str, str] = {}
 translates = False
 """Until the worker has files of the client, a path in an argument may be only data, and stays as it is."""
 temporary: str | None = None
-"""The sandbox's folder for `tempfile`."""
+"""The sandbox's folder for `tempfile`, which is a hidden one of its home."""
+_SCRATCH_FIX = 'Return the content, or write it below the working directory, as with tempfile\'s dir=".".'
 
 
 def visible(path: str) -> str:
@@ -96,15 +98,26 @@ def _result_to_worker(text: str) -> str:
 def has_worker_path(payload: bytes | bytearray) -> bool:
     if b"/" not in payload and b"\\" not in payload:
         return False
-    return any(os.fsencode(worker) in payload for _, worker in roots) or bool(temporary and os.fsencode(temporary) in payload)
+    starts = [worker for _, worker in roots] + ([f"{os.path.dirname(temporary)}/."] if temporary else [])
+    return any(os.fsencode(start) in payload for start in starts)
+
+
+def _scratch() -> list[str]:
+    """The entries of the temporary folder, and the other hidden ones of the home, such as `.cache`. They end with the worker."""
+    if not temporary:
+        return []
+    home, others = os.path.dirname(temporary), (temporary, sys.prefix, *(each for root in roots for each in root))
+    hidden = (f"{home}/{name}" for name in os.listdir(home) if name[0] == ".")
+    own = [path for path in hidden if not any(f"{each}/".startswith(f"{path}/") for each in others)]
+    return [*own, *(f"{temporary}/{name}" for name in os.listdir(temporary))]
 
 
 def check_result(payload: bytes | bytearray) -> None:
     """Raises for a path of the worker that `to_client` has not reached, as in a library's object, and for that of a temporary file."""
-    for name in os.listdir(temporary) if temporary else ():
-        if os.fsencode(path := f"{temporary}/{name}") in payload:
-            message = f"The result names {path}, which is a temporary file or folder of the worker, and does not arrive."
-            raise ResultError("RESULT_NOT_DATA", message, fix='Write it below the working directory, as with tempfile\'s dir=".".')
+    for path in _scratch():
+        if os.fsencode(path) in payload:
+            message = f"The result names {path}, which is a temporary file, folder or cache of the worker, and does not arrive."
+            raise ResultError("RESULT_NOT_DATA", message, fix=_SCRATCH_FIX)
     if found := worker_path_in(payload):
         message = f"The result contains the worker's path {found} inside an object, where it cannot be translated."
         raise ResultError("RESULT_NOT_DATA", message, fix="Pass and return relative paths.")
