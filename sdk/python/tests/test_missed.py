@@ -108,15 +108,24 @@ def test_the_texts_of_a_record_are_escaped(tmp_path: Path, capsys: pytest.Captur
     project = Project(tmp_path, "a\x1b[8m\n")
     error = project.observe(missing=["a\x1b[8m\n", "x" * 1000])
     assert (error.message + error.fix).isprintable()
-    subjects = [("refused", "ptrace\x1b[2J"), ("denied", "/opt/x"), ("incomplete", "bound"), ("incomplete", "hidden")]
+    subjects = [("refused", "ptrace\x1b[2J"), ("denied", "/opt/x"), ("incomplete", "hidden")]
     observations = [{"kind": kind, "subject": subject, "failed": False} for kind, subject in subjects]
     missed = MissedFiles(Mock(), project.inputs.origin, Options())
     missed.delivered(PermissionError())
     missed.finish({"observations": observations, "unwatched": 1, "watchSeconds": 0.5, "seconds": 1})
-    expected = ["ptrace", "/opt/x", "not watched", "too many paths", "could not be watched"]
+    expected = ["ptrace", "/opt/x", "not watched", "could not be watched"]
     for line, part in zip(capsys.readouterr().err.splitlines(), expected, strict=True):
         assert part in line
         assert line.isprintable()
+
+
+@pytest.mark.parametrize("is_cut", [False, True])
+def test_only_the_cut_record_of_a_shard_is_worth_a_warning(tmp_path: Path, capsys: pytest.CaptureFixture[str], is_cut: bool) -> None:
+    records = [{"shard": 0, "device": "desk", "failed": False, "observations": [("incomplete", "bound", "")] * is_cut}]
+    missed = MissedFiles(lambda _: records, Project(tmp_path).inputs.origin, Options())
+    missed.check({"shard": 0, "device": "desk"}, [Record(Outcome.VALUE, 0, b"", report=bytes(encode((), 100)))], 0)
+    missed.finish({"observations": [{"kind": "incomplete", "subject": "bound", "failed": False}], "unwatched": 0})
+    assert ("too many paths" in capsys.readouterr().err) == is_cut
 
 
 def test_the_scan_of_a_worker_agrees_with_lstat(tmp_path: Path) -> None:

@@ -97,7 +97,7 @@ class MissedFiles:
         self.leftovers: list[str] = []
         """The other new files of that shard that stay on its worker."""
         self.needs_new_workers = False
-        self._has_failed = False
+        self._has_failed = self._has_cut_record = False
 
     def next_results(self) -> None:
         """The records that were read so far may lack the shards of these."""
@@ -145,7 +145,9 @@ class MissedFiles:
         """Takes the record of the whole job."""
         if record is None or not self._options.watch:
             return
-        for text in notes_on(record, self._has_failed):
+        # The merged record of many shards may be cut, but misses were searched in that of each shard.
+        observations = [each for each in record["observations"] if self._has_cut_record or not _is_cut(each)]
+        for text in notes_on({**record, "observations": observations}, self._has_failed):
             notice(text)
 
     def _path_of(self, name: str) -> Path:
@@ -210,6 +212,7 @@ class MissedFiles:
         ]
         fields = ("kind", "subject", "detail", "failed")
         observations = [dict(zip(fields, (*each, False), strict=True)) for attempt in attempts for each in attempt["observations"]]
+        self._has_cut_record |= any(map(_is_cut, observations))
         subjects = {
             posixpath.join("/work", re.sub(r"^~(?=/)", "/tmp", str(each["subject"]))) for each in observations if each["kind"] == "missing"
         }
@@ -285,6 +288,10 @@ class MissedFiles:
         if not public:
             fix = 'Such a file may hold secrets. If the call needs one, use Executor(job={"secrets": [...]}).'
         return NotReproducibleError("NOT_SENT", f"A call found no {named(names.values())} on its worker.", path="files", fix=fix)
+
+
+def _is_cut(observation: Mapping[str, Any]) -> bool:
+    return (observation["kind"], observation["subject"]) == ("incomplete", "bound")
 
 
 def _has_added_python_to_path() -> bool:
