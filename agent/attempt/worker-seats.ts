@@ -1,5 +1,6 @@
 import type { WorkerSeat } from '#agent/drivers/driver.ts';
 import type { AttemptSpec } from '#contract/agent/agent-link.ts';
+import { MAX_WORKER_IDLE_SECONDS } from '#contract/jobs/worker.ts';
 import { MIB } from '#contract/primitives.ts';
 
 import { isWithin, type Reserved, reservedBy } from './within-limits.ts';
@@ -37,6 +38,8 @@ interface Occupant extends WorkerSeat {
 
 /** The job or the group of jobs whose attempts share a worker. */
 export const workerOwnerOf = ({ job, process }: AttemptSpec): string => process?.worker?.group ?? job;
+
+const holdsState = ({ command }: Occupant): boolean => command.process?.worker?.idleSeconds === MAX_WORKER_IDLE_SECONDS;
 
 const gpusOf = ({ gpus = [] }: AttemptSpec): number[] => gpus.map(({ index }) => index);
 
@@ -111,7 +114,7 @@ export class WorkerSeats {
     }
     // Other programs may use the memory that the reservations leave.
     let freeBytes = this.#options.freeBytes() || Infinity;
-    for (const occupant of this.#idle.keys()) {
+    for (const occupant of this.#inOrderOfLeaving()) {
       if (freeBytes >= reservedBy([command]).memoryMiB * MIB) break;
       freeBytes += occupant.worker?.memoryBytes ?? 0;
       this.#close(occupant);
@@ -119,13 +122,19 @@ export class WorkerSeats {
     this.#closeExcessIdle();
   }
 
+  #inOrderOfLeaving(): Occupant[] {
+    return [...this.#idle.keys()].sort((a, b) => Number(holdsState(a)) - Number(holdsState(b)));
+  }
+
   #closeExcessIdle(): void {
-    for (const occupant of this.#idle.keys()) {
+    for (const occupant of this.#inOrderOfLeaving()) {
       const capacity = this.#options.capacity();
       const running = [...this.#running].filter(({ command }) => this.#options.isDisplaced?.(command) !== true);
-      const commands = [...running, ...this.#idle.keys()].map(({ command }) => command);
+      const idle = [...this.#idle.keys()];
+      const hasMemory = reservedBy([...running, ...idle].map(({ command }) => command)).memoryMiB <= capacity.memoryMiB;
+      const commands = [...running, ...idle.filter((each) => !holdsState(each))].map(({ command }) => command);
       const inSlots = commands.filter(({ servesModel, process }) => (servesModel ?? process?.build) === undefined);
-      if (inSlots.length <= capacity.slots && isWithin(commands, capacity)) return;
+      if (hasMemory && (holdsState(occupant) || (inSlots.length <= capacity.slots && isWithin(commands, capacity)))) return;
       this.#close(occupant);
     }
   }

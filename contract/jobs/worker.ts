@@ -2,12 +2,15 @@ import { z } from 'zod';
 
 /** Persistent workers: the spec field, and the messages of a worker process (docs/reference/workers.md). */
 
+/** A worker that asks for the longest idle time holds state that a new one would lack. It gives way only for memory or a GPU. */
+export const MAX_WORKER_IDLE_SECONDS = 86_400;
+
 export const WorkerSettings = z.strictObject(
   {
     /** The time from the start of the process to its `ready`. */
     startSeconds: z.number().int().min(1).max(86_400).default(600),
     /** How long a worker without a shard is kept if nothing else needs its resources. */
-    idleSeconds: z.number().int().min(0).max(86_400).default(300),
+    idleSeconds: z.number().int().min(0).max(MAX_WORKER_IDLE_SECONDS).default(300),
   },
   { error: ({ code }) => (code === 'invalid_type' ? 'expected settings such as { idleSeconds: 60 }, or {} for the defaults' : undefined) },
 );

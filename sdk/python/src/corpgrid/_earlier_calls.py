@@ -75,6 +75,6 @@ class EarlierCalls:
 
 
 def replaced_error(why: str) -> NotReproducibleError:
-    message = f"The only worker was lost, or was replaced after a failure or a miss, and {why}."
+    message = f"The only worker was lost, gave way to other work, or was replaced after a failure or a miss, and {why}."
     fix = f"Run the calls again. Name their files and their memory, and import their modules before the first call. {ONE_WORKER_FIX}"
     return NotReproducibleError("NOT_SENT", message, fix=fix)

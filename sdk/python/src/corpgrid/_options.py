@@ -18,6 +18,7 @@ INITIALIZER = "the initializer or its arguments"
 _MIB_OF = {"k": 1 / 1024, "m": 1, "": 1, "g": 1024, "t": 1024**2}
 _SYSTEMS = {"linux": "linux", "windows": "win32", "win32": "win32", "macos": "darwin", "darwin": "darwin", "any": "linux darwin win32"}
 _MAX_IDLE_SECONDS = 86_400
+"""An agent does not end such a worker for a slot or a core (contract/jobs/worker.ts)."""
 _OWN_FIELDS = ("version", "run", "open", "worker", "bundles", "environment", "shards")
 
 

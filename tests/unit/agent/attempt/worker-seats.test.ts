@@ -13,14 +13,14 @@ function scene() {
     mayKeep: () => machine.mayKeep,
     after: (_ms, run) => (timers.add(run), { cancel: () => void timers.delete(run) }),
   });
-  function take(job: string, { cores = 1, memoryMiB = 100, gpu = -1 } = {}) {
+  function take(job: string, { cores = 1, memoryMiB = 100, gpu = -1, idleSeconds = 5 } = {}) {
     const gpus = gpu < 0 ? undefined : [{ index: gpu, memoryMiB: 500 }];
     return seats.take({
       job,
       gpus,
       about: { cores, memoryMiB },
       limits: { memoryMiB },
-      process: { cores, worker: { idleSeconds: 5 } },
+      process: { cores, worker: { idleSeconds } },
     } as AttemptSpec);
   }
   /** Starts an attempt whose driver leaves a worker. */
@@ -71,6 +71,18 @@ describe('an idle worker', () => {
     machine.freeBytes = 50 * MIB;
     take('other');
     expect(closed).toEqual(['a', 'b']);
+  });
+
+  it('that holds state gives way last, and not for a slot or a core', () => {
+    const { take, work, closed } = scene();
+    for (const seat of [work('state', { idleSeconds: 86_400 }), work('a'), work('b')]) seat.leave();
+    take('first', { cores: 2 });
+    expect(closed).toEqual([]);
+    take('second');
+    take('third').leave();
+    expect(closed).toEqual(['a', 'b']);
+    take('large', { memoryMiB: 750 });
+    expect(closed).toEqual(['a', 'b', 'state']);
   });
 
   it('ends when the machine is wanted back or its job ends, and a busy one after its shard', () => {
