@@ -399,6 +399,15 @@ def test_only_a_call_whose_written_files_were_lost_blocks_a_concurrent_deletion(
     assert ("have not arrived" in str(futures[1].exception()), Path("a").exists()) == (has_lost_files, has_lost_files)
 
 
+def test_a_deletion_after_a_refused_call_names_the_cause() -> None:
+    return_file("a")
+    write({"first": "mine", "second": "mine"})
+    with corpgrid.Executor(2, files=["a", "first", "second"]) as executor, executor._dispatcher._lock:
+        futures = [executor.submit(os.rename, name, f"{name}.old") for name in ("first", "second", "a")]
+    for future, advised in zip(futures, ("first", "second", "first"), strict=True):
+        assert f'outputs=["{advised}", "**"]' in str(future.exception())
+
+
 def test_allowed_background_work_blocks_no_deletion() -> None:
     def serve() -> None:
         threading.Thread(target=threading.Event().wait, daemon=True).start()

@@ -61,8 +61,8 @@ class Outputs:
         """Those that a single worker keeps. Their versions are their own, and not their targets'."""
         self.undelivered: set[Path] = set()
         """The paths that only a worker has changed, until the session takes them. The device chose them."""
-        self._failed_at = 0.0
-        """When the written files of a call last failed to arrive. They may be one half of a renaming that another call reports."""
+        self._failures: list[tuple[float, str]] = []
+        """When and why the written files of a call failed to arrive. They may be one half of a renaming that another call reports."""
         self._former = former_versions_of(options.cwd)
         self._is_single = options.is_single
         self.returned = ReturnedFiles(options.cwd)
@@ -73,16 +73,16 @@ class Outputs:
     def note_ending(self, record: Record, miss: GridError | None) -> None:
         """Of each call, before its files are delivered."""
         if record.dropped or (miss and record.files):
-            self._note_undelivered(record.dropped or record.files)
+            self._note_undelivered(record.dropped or record.files, miss)
 
-    def _note_undelivered(self, payload: bytes) -> None:
+    def _note_undelivered(self, payload: bytes, cause: Exception | None) -> None:
         """Takes that of an `Outcome.DROPPED` or an `Outcome.FILES`, which may be malformed."""
         with contextlib.suppress(GridError, TypeError, ValueError, LookupError, AttributeError):
             parts = decode(payload)
             names = parts if type(parts) is dict else {name: parts[3].get(name, (0, 0))[0] != DELETED for name in parts[0]}
             self.undelivered |= {Path(os.path.normpath(self._cwd / name)) for name in names}
             if any(names.values()):
-                self._failed_at = time.time()
+                self._failures.append((time.time(), f" It raised: {printable(str(cause)[:1000])}" if cause else ""))
 
     def deliver(
         self, payload: bytes, result: Mapping[str, Any], raised: BaseException | None, since: float = 0, sent: Set[Path] = frozenset()
@@ -94,7 +94,7 @@ class Outputs:
         try:
             self._receive(payload, result, since, sent)
         except Exception as error:
-            self._note_undelivered(payload)
+            self._note_undelivered(payload, error)
             if raised is None:
                 return error.with_traceback(None)
             notice(error.message if isinstance(error, GridError) else str(error))
@@ -226,14 +226,14 @@ class Outputs:
         present = hashlib.sha256(os.fsencode(os.readlink(path))).digest() if path in self.links or not path.is_file() else digest_of(path)
         if present != base and path in self.written and self.written[path] >= since:
             return "was deleted, but was also written by another call", "Give each call a file of its own."
-        if self._failed_at > since:
-            return "was deleted, but the files of another call have not arrived, and may have the only copy", "Fix that call first."
-        if self.returned.has(path):
-            return None
-        if name in (self._patterns or ()):
-            return None if present == base else ("was deleted without the present content of your file", "Delete it in the program.")
-        patterns = json.dumps([name, *(self._patterns or ["**"])])
-        return "was deleted, but is a file of yours", f"Delete it in the program, or name it exactly: outputs={patterns}."
+        if not self.returned.has(path) and name not in (self._patterns or ()):
+            patterns = json.dumps([name, *(self._patterns or ["**"])])
+            return "was deleted, but is a file of yours", f"Delete it in the program, or name it exactly: outputs={patterns}."
+        if not self.returned.has(path) and present != base:
+            return "was deleted without the present content of your file", "Delete it in the program."
+        for cause in (cause for moment, cause in self._failures if moment > since):
+            return "was deleted, but the files of another call have not arrived, and may have the only copy", f"Fix that call first.{cause}"
+        return None
 
     def _problem_of_mode(self, name: str, mode: int) -> tuple[str, str] | None:
         path = self._cwd / self._stored(name)
