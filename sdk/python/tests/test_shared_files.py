@@ -231,3 +231,18 @@ def test_calls_resume_from_a_link_to_the_last_output(workers: int, is_of_call: b
             assert executor.submit(train, number).result() == number
             if not is_of_call:
                 relink(f"runs/{number}")
+
+
+def test_the_advice_for_links_to_outer_folders_works() -> None:
+    def copy() -> None:
+        for name in "ab":
+            Path("out", name).write_text(Path("data", name).read_text())
+
+    write({"../store/a": "1", "../store/b": "2", "../scratch/old": ""})
+    os.symlink("../store", "data")
+    os.symlink(os.path.abspath("../scratch"), "out")
+    assert 'files=["data"]' in run(copy).fix
+    for files in (["data"], ["data", "out"]):
+        assert 'outputs=["out", "**"]' in run(copy, files=files).fix
+    assert run(copy, files=["data", "out"], outputs=["out", "**"]) is None
+    assert Path("../scratch/b").read_text() == "2"

@@ -271,7 +271,11 @@ class Inputs:
         sent |= {each for folder in {path.parent for path in sent} for each in (folder, *folder.parents)}
         origin, self.sent = _origin_of(cwd, base, [*code, base.parent]), sent
         self.origin = origin._replace(
-            places=[(f"{_SCRIPT_FOLDER}/", script), *origin.places], sent=sent, translates=translates, stand_ins=stand_ins.keys()
+            places=[(f"{_SCRIPT_FOLDER}/", script), *origin.places],
+            sent=sent,
+            links=sent.links,
+            translates=translates,
+            stand_ins=stand_ins.keys(),
         )
         return (
             layout,

@@ -10,7 +10,7 @@ import posixpath
 import re
 import subprocess
 import sys
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import Any, NamedTuple
 
@@ -263,15 +263,31 @@ class MissedFiles:
         if strays:
             message = f"A call has changed a path outside the working directory, which cannot arrive here: {named(strays)}."
             fix = 'Write below the working directory, as with TemporaryDirectory(dir="."). Make scratch files with `tempfile` in the call.'
+            folders = {each for name in strays for each in self._path_of(name).parents}
+            links = [link for link, (_, target) in origin.links.items() if target in folders and not cwd.is_relative_to(target)]
+            fix = f"To write behind your link, add {self._outputs_for(links)}." if links else fix
             return OutputError("OUTPUT_REFUSED", message, fix=fix)
         return None
 
     def _is_late(self, path: str | Path) -> bool:
         return birth_time(self._options.cwd / path) > self._options.created_at
 
+    def _outer_link(self, name: str) -> Path | None:
+        """The link to a folder outside the project by which a path leaves it. No miss sends that folder, so the advice names all of it."""
+        cwd, path = self._options.cwd, self._path_of(name)
+        steps = [each for each in (*reversed(path.parents), path) if cwd in each.parents]
+        link = next((each for each in steps if not each.resolve().is_relative_to(cwd.resolve())), None)
+        return link if link and link.is_dir() else None
+
+    def _outputs_for(self, links: Iterable[Path]) -> str:
+        names = sorted(link.relative_to(self._options.cwd).as_posix() for link in links)
+        return f"outputs={json.dumps([*names, *(self._options.outputs or ['**'])])}"
+
     def _nameable(self, name: str) -> str:
         """`files` must exist at the first call, so a later file is sent by its folder, if that is below the working directory."""
         path = Path(name)
+        if (link := self._outer_link(name)) and link not in self._origin.sent:
+            return link.relative_to(self._options.cwd).as_posix()
         while len(path.parts) > 1 and path.parts[0] != ".." and path.name[0] != "." and self._is_late(path):
             path = path.parent
         return path.as_posix()
@@ -285,6 +301,8 @@ class MissedFiles:
         path = ", and open them by these relative paths" if any(miss.how in ("absolute", "home") for miss in misses) else ""
         create = f" Create {named(late)} before the executor." if (late := sorted(filter(self._is_late, {*public}))) else ""
         fix = f"To send your files, add Executor(files={listed}){path}.{create}{other_fix}"
+        if folders := {miss.path for miss, name in names.items() if miss.path == self._outer_link(name)}:
+            fix += f" If calls write there, also add {self._outputs_for(folders)}."
         if not public:
             fix = 'Such a file may hold secrets. If the call needs one, use Executor(job={"secrets": [...]}).'
         return NotReproducibleError("NOT_SENT", f"A call found no {named(names.values())} on its worker.", path="files", fix=fix)

@@ -31,6 +31,8 @@ class Origin(NamedTuple):
     """The starts of paths in a record, each with a local folder that it may stand for."""
     sent: Set[Path] = frozenset()
     """Files and folders."""
+    links: Mapping[Path, tuple[str, Path]] = {}
+    """The sent ones, with their texts and targets."""
     translates: bool = False
     stand_ins: Set[Path] = frozenset()
     """The files of which workers have only the name."""
