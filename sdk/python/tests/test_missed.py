@@ -1,6 +1,7 @@
 """What the client makes of a record, which may be forged."""
 
 import os
+import tempfile
 import time
 from pathlib import Path
 from typing import Any
@@ -63,6 +64,16 @@ def test_a_library_of_the_loaders_cache_is_not_missed(tmp_path: Path, monkeypatc
     monkeypatch.setattr(record, "_LOADER_CACHE", cache)
     error = project.observe(missing=[f"{tmp_path}/lib/libgcc.so.1", f"{tmp_path}/lib/libown.so.1"])
     assert error.message == "A call found no ../lib/libown.so.1 on its worker."
+
+
+@pytest.mark.skipif(os.name != "posix", reason="only there do absolute paths count")
+@pytest.mark.parametrize("is_own", [False, True])
+def test_the_random_name_of_a_temporary_folder_is_not_advised(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, is_own: bool) -> None:
+    project = Project(tmp_path, "../temporary/random/a")
+    monkeypatch.setattr(tempfile, "tempdir", str(tmp_path / "temporary"))
+    monkeypatch.setattr("corpgrid._files.missed.STARTED_AT", 0 if is_own else 2**63)
+    fix = project.observe(missing=[f"{tmp_path}/temporary/random/a"]).fix
+    assert ('dir="."' in fix, "files=" in fix) == (is_own, not is_own)
 
 
 def test_a_listing_counts_unless_the_pattern_of_python_code_excludes_the_other_files(tmp_path: Path) -> None:

@@ -10,6 +10,7 @@ import posixpath
 import re
 import subprocess
 import sys
+import tempfile
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import Any, NamedTuple
@@ -20,7 +21,7 @@ from .._errors import RUN_MAIN_FIX, GridError, NotReproducibleError, OutputError
 from .._options import Options
 from .._outcomes import ONE_WORKER_FIX, Record, needs_same_process
 from .._pickler import source_files
-from .._program.top import INHERITED
+from .._program.top import INHERITED, STARTED_AT
 from .._worker.messages import Outcome, Search
 from .._worker.patterns import found_by, has_wildcard, is_cache, is_home_cache, literal_start
 from .._worker.scan import birth_time, digest_of
@@ -272,6 +273,12 @@ class MissedFiles:
     def _is_late(self, path: str | Path) -> bool:
         return birth_time(self._options.cwd / path) > self._options.created_at
 
+    def _is_temporary(self, path: Path) -> bool:
+        """Whether this program has made it with `tempfile`, so that the next run has another name for it."""
+        cwd, folder = self._options.cwd, Path(tempfile.gettempdir())
+        tops = (each for each in (path, *path.parents) if each.parent == folder != cwd and not cwd.is_relative_to(each) and each.exists())
+        return any((birth_time(top) or top.stat().st_ctime_ns) >= STARTED_AT for top in tops)
+
     def _outer_link(self, name: str) -> Path | None:
         """The link to a folder outside the project by which a path leaves it. No miss sends that folder, so the advice names all of it."""
         cwd, path = self._options.cwd, self._path_of(name)
@@ -303,7 +310,9 @@ class MissedFiles:
         fix = f"To send your files, add Executor(files={listed}){path}.{create}{other_fix}"
         if folders := {miss.path for miss, name in names.items() if miss.path == self._outer_link(name)}:
             fix += f" If calls write there, also add {self._outputs_for(folders)}."
-        if not public:
+        if any(self._is_temporary(miss.path) for miss in misses):
+            fix = 'Make temporary files and folders for calls below the working directory, as with TemporaryDirectory(dir=".").'
+        elif not public:
             fix = 'Such a file may hold secrets. If the call needs one, use Executor(job={"secrets": [...]}).'
         return NotReproducibleError("NOT_SENT", f"A call found no {named(names.values())} on its worker.", path="files", fix=fix)
 
