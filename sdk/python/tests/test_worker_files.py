@@ -510,3 +510,20 @@ def test_a_result_does_not_name_a_cache_of_the_workers_home(tmp_path_factory: py
             assert "cache of the worker" in str(executor.submit(fetch, result_of).exception())
         assert executor.submit(fetch, Path.read_text).result() == "text"
         assert executor.submit(tempfile.gettempdir).exception() is None
+
+
+USES: dict[str, Callable[[], object]] = {
+    "link": lambda: os.link("a", "b"),
+    "hardlink_to": lambda: Path("b").hardlink_to("a"),
+    "truncate": lambda: os.truncate("a", 4),
+    "utime": lambda: os.utime("a"),
+    "chown": lambda: os.chown("a", -1, -1),
+}
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("name", USES)
+def test_a_system_call_that_needs_an_unsent_file_runs_again(name: str) -> None:
+    write({"a": "text"})
+    assert run(USES[name], max_tasks_per_child=1) is None
+    assert {path.read_text() for path in Path().iterdir()} == {"text"}

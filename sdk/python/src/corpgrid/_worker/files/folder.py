@@ -35,7 +35,9 @@ _WRITES = os.O_WRONLY | os.O_RDWR
 _NEW_PATHS = {"os.mkdir": 0, "os.rename": 1, "os.link": 1, "os.symlink": 1}
 """Audit events, each with the place of the path that it creates among its arguments."""
 _CHANGES = ("os.remove", "os.rmdir", "os.chmod", "os.rename")
-"""Those whose first argument must exist."""
+"""Those that remove or change their first argument."""
+_USES = frozenset((*_CHANGES, "os.link", "os.truncate", "os.utime", "os.chown"))
+"""Those whose first argument must exist. The sandbox does not record that it is missing."""
 
 
 def _must_be_new() -> bool:
@@ -350,11 +352,13 @@ class WorkFolder:
         if self._originals and (event != "open" or args[2] & _WRITES) and event in CHANGED_PATHS:
             with self._updating(), contextlib.suppress(OSError):
                 self._originals.note(event, args)
+        if event in _USES:
+            with contextlib.suppress(OSError, TypeError):  # A descriptor has no path.
+                if is_own_caller("os", "pathlib", "corpgrid") and not os.path.lexists(args[0]):
+                    self.searches.note_missing(os.fsdecode(args[0]), is_check=event != "os.utime")
         if event in _NEW_PATHS or event in _CHANGES:
             with contextlib.suppress(OSError, TypeError):
                 self._note_change(os.fsdecode(args[0]))
-                if event in _CHANGES and is_own_caller("os", "pathlib", "corpgrid") and not os.path.lexists(args[0]):
-                    self.searches.note_missing(os.fsdecode(args[0]))
                 if (
                     event == "os.mkdir"
                     and is_own_caller("os", "pathlib")
