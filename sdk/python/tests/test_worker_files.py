@@ -527,3 +527,18 @@ def test_a_system_call_that_needs_an_unsent_file_runs_again(name: str) -> None:
     write({"a": "text"})
     assert run(USES[name], max_tasks_per_child=1) is None
     assert {path.read_text() for path in Path().iterdir()} == {"text"}
+
+
+@pytest.mark.slow
+def test_a_call_finds_what_calls_have_returned_into_a_hidden_folder(monkeypatch: pytest.MonkeyPatch) -> None:
+    def cached(name: str, text: str) -> str:
+        if not os.path.exists(name):
+            write({name: text})
+        return Path(name).read_text()
+
+    monkeypatch.setattr("corpgrid._files.outputs.Outputs._is_trusted", lambda *_: True)
+    write({".cache/mine": "private"})
+    with corpgrid.Executor(2) as executor:
+        for text in ("first", "second"):
+            assert list(executor.map(cached, [".cache/a", ".cache/deep/b"], [text] * 2)) == ["first"] * 2
+        assert "found no .cache/mine" in str(executor.submit(cached, ".cache/mine", "").exception())

@@ -95,9 +95,9 @@ class Inputs:
         self._missed.update(each.path for each in misses if not each.is_listed)
         if is_project(cwd) and any(path.is_relative_to(cwd) and path not in self._added for path in missed):
             listing = Listing([str(cwd)])
-            sizes = self._sendable(listing, was_returned)
-            files = {*sizes}
             beside = {path.parent for path in missed}.union(missed)
+            sizes = self._sendable(listing, was_returned) | _returned_below(map(Path, listing.withheld), beside, was_returned)
+            files = {*sizes}
             for narrower in ({file for file in files if file.parent in beside}, files.intersection(missed)):
                 if len(files) > _PROJECT_FILES or sum(map(sizes.__getitem__, files)) > _PROJECT_BYTES:
                     files = narrower
@@ -306,6 +306,13 @@ def _origin_of(cwd: Path, mirrored: Path, tops: list[Path]) -> Origin:
     """`tops` are the folders for which the worker's own folder stands. In a sandbox, any number of `..` leads from there to the root."""
     places = [(f"{MIRROR}/", mirrored), *(("", top) for top in tops), *(("/", above) for above in mirrored.parents[:2])]
     return Origin(cwd, places)
+
+
+def _returned_below(withheld: Iterable[Path], missed: set[Path], was_returned: Callable[[Path], bool]) -> dict[Path, int]:
+    """The returned files of the hidden folders in which calls have missed something, and the folders above them, with their sizes."""
+    tops = [top for top in withheld if not top.is_symlink() and any(path.is_relative_to(top) for path in missed)]
+    sizes = {file: file.stat().st_size for top in tops for file in top.rglob("*") if file.is_file() and was_returned(file)}
+    return sizes | {folder: 0 for file in sizes for folder in file.parents if any(map(folder.is_relative_to, tops))}
 
 
 def _opened(files: Iterable[Path]) -> set[Path]:
