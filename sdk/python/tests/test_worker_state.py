@@ -748,3 +748,18 @@ def test_what_the_top_computes_from_a_secret_is_not_uploaded(tmp_path: Path, mon
             print([each.encode() in sent for each in (HEADER["x"], TEXT, PLAIN)])
     """
     assert run(tmp_path, script) == ["[False, False, True]"]
+
+
+def test_an_import_does_not_show_a_warning_again(tmp_path: Path) -> None:
+    script = """
+        def careful(module):
+            warnings.showwarning = lambda *_: shown.append(module)
+            warnings.warn("careful")
+            __import__(module)
+            return len(shown)
+        shown = []
+        if __name__ == "__main__":
+            with grid(1) as pool:
+                print(*pool.map(careful, ["colorsys", "graphlib", "sched"]))
+    """
+    assert run(tmp_path, script) == ["1 1 1"]

@@ -114,9 +114,10 @@ class AppliedSettings:
         self._has_errors = any(action == "error" for action, *_ in sent)
         added: list[Any] = [each for each in warnings.filters if each not in self._filters and portable_filter(each) not in sent]
         self._filters = [(action, text, _category(*kind), module, line) for action, text, kind, module, line in sent]
-        warnings.resetwarnings()
         filters: Any = warnings.filters
-        filters += added + self._filters
+        if filters != added + self._filters:  # After a reset, Python shows each warning again.
+            warnings.resetwarnings()
+            filters += added + self._filters
 
     def _set_logging(self, before: Settings, settings: Settings) -> None:
         if settings.disabled_level != before.disabled_level:
@@ -139,6 +140,7 @@ class AppliedSettings:
         self._handled = [logging.getLogger(each.name) for each in settings.loggers if each.handler_level is not None]
 
 
+@functools.cache
 def _category(module: str, name: str) -> Any:
     return getattr(builtins, name) if module == "builtins" else _ByName(name, (Warning,), {"__module__": module})
 
