@@ -1,6 +1,7 @@
 """What the client makes of a record, which may be forged."""
 
 import os
+import tempfile
 import time
 from pathlib import Path
 from typing import Any
@@ -65,6 +66,16 @@ def test_a_library_of_the_loaders_cache_is_not_missed(tmp_path: Path, monkeypatc
     assert error.message == "A call found no ../lib/libown.so.1 on its worker."
 
 
+@pytest.mark.skipif(os.name != "posix", reason="only there do absolute paths count")
+@pytest.mark.parametrize("is_own", [False, True])
+def test_the_random_name_of_a_temporary_folder_is_not_advised(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, is_own: bool) -> None:
+    project = Project(tmp_path, "../temporary/random/a")
+    monkeypatch.setattr(tempfile, "tempdir", str(tmp_path / "temporary"))
+    monkeypatch.setattr("corpgrid._files.missed.STARTED_AT", 0 if is_own else 2**63)
+    fix = project.observe(missing=[f"{tmp_path}/temporary/random/a"]).fix
+    assert ('dir="."' in fix, "files=" in fix) == (is_own, not is_own)
+
+
 def test_a_listing_counts_unless_the_pattern_of_python_code_excludes_the_other_files(tmp_path: Path) -> None:
     project = Project(tmp_path, "map/a.png", "map/a.pgw")
     assert '["map/a.pgw"]' in project.observe(listed=["map"], present=["map/a.png"]).fix
@@ -108,15 +119,24 @@ def test_the_texts_of_a_record_are_escaped(tmp_path: Path, capsys: pytest.Captur
     project = Project(tmp_path, "a\x1b[8m\n")
     error = project.observe(missing=["a\x1b[8m\n", "x" * 1000])
     assert (error.message + error.fix).isprintable()
-    subjects = [("refused", "ptrace\x1b[2J"), ("denied", "/opt/x"), ("incomplete", "bound"), ("incomplete", "hidden")]
+    subjects = [("refused", "ptrace\x1b[2J"), ("denied", "/opt/x"), ("incomplete", "hidden")]
     observations = [{"kind": kind, "subject": subject, "failed": False} for kind, subject in subjects]
     missed = MissedFiles(Mock(), project.inputs.origin, Options())
     missed.delivered(PermissionError())
     missed.finish({"observations": observations, "unwatched": 1, "watchSeconds": 0.5, "seconds": 1})
-    expected = ["ptrace", "/opt/x", "not watched", "too many paths", "could not be watched"]
+    expected = ["ptrace", "/opt/x", "not watched", "could not be watched"]
     for line, part in zip(capsys.readouterr().err.splitlines(), expected, strict=True):
         assert part in line
         assert line.isprintable()
+
+
+@pytest.mark.parametrize("is_cut", [False, True])
+def test_only_the_cut_record_of_a_shard_is_worth_a_warning(tmp_path: Path, capsys: pytest.CaptureFixture[str], is_cut: bool) -> None:
+    records = [{"shard": 0, "device": "desk", "failed": False, "observations": [("incomplete", "bound", "")] * is_cut}]
+    missed = MissedFiles(lambda _: records, Project(tmp_path).inputs.origin, Options())
+    missed.check({"shard": 0, "device": "desk"}, [Record(Outcome.VALUE, 0, b"", report=bytes(encode((), 100)))], 0)
+    missed.finish({"observations": [{"kind": "incomplete", "subject": "bound", "failed": False}], "unwatched": 0})
+    assert ("too many paths" in capsys.readouterr().err) == is_cut
 
 
 def test_the_scan_of_a_worker_agrees_with_lstat(tmp_path: Path) -> None:

@@ -496,3 +496,49 @@ def test_a_binary_file_with_a_path_of_the_worker_raises() -> None:
     write({"a": ""})
     assert "relative paths" in run(lambda: Path("b").write_bytes(pickle.dumps(os.path.abspath("a"))), files="a").fix
     assert not Path("b").exists()
+
+
+@pytest.mark.slow
+def test_a_result_does_not_name_a_cache_of_the_workers_home(tmp_path_factory: pytest.TempPathFactory) -> None:
+    def fetch(result_of: Callable[[Path], object]) -> object:
+        if not (file := Path.home() / ".cache/app/a").exists():
+            write({str(file): "text"})
+        return result_of(file)
+
+    with corpgrid.Executor(1, env=dict.fromkeys(("HOME", "TMPDIR"), str(tmp_path_factory.mktemp("sandbox")))) as executor:
+        for result_of in (Path, str, lambda file: {"folder": file.parent}):
+            assert "cache of the worker" in str(executor.submit(fetch, result_of).exception())
+        assert executor.submit(fetch, Path.read_text).result() == "text"
+        assert executor.submit(tempfile.gettempdir).exception() is None
+
+
+USES: dict[str, Callable[[], object]] = {
+    "link": lambda: os.link("a", "b"),
+    "hardlink_to": lambda: Path("b").hardlink_to("a"),
+    "truncate": lambda: os.truncate("a", 4),
+    "utime": lambda: os.utime("a"),
+    "chown": lambda: os.chown("a", -1, -1),
+}
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("name", USES)
+def test_a_system_call_that_needs_an_unsent_file_runs_again(name: str) -> None:
+    write({"a": "text"})
+    assert run(USES[name], max_tasks_per_child=1) is None
+    assert {path.read_text() for path in Path().iterdir()} == {"text"}
+
+
+@pytest.mark.slow
+def test_a_call_finds_what_calls_have_returned_into_a_hidden_folder(monkeypatch: pytest.MonkeyPatch) -> None:
+    def cached(name: str, text: str) -> str:
+        if not os.path.exists(name):
+            write({name: text})
+        return Path(name).read_text()
+
+    monkeypatch.setattr("corpgrid._files.outputs.Outputs._is_trusted", lambda *_: True)
+    write({".cache/mine": "private"})
+    with corpgrid.Executor(2) as executor:
+        for text in ("first", "second"):
+            assert list(executor.map(cached, [".cache/a", ".cache/deep/b"], [text] * 2)) == ["first"] * 2
+        assert "found no .cache/mine" in str(executor.submit(cached, ".cache/mine", "").exception())

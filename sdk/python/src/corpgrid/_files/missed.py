@@ -10,7 +10,8 @@ import posixpath
 import re
 import subprocess
 import sys
-from collections.abc import Callable, Iterator, Mapping, Sequence
+import tempfile
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import Any, NamedTuple
 
@@ -20,7 +21,7 @@ from .._errors import RUN_MAIN_FIX, GridError, NotReproducibleError, OutputError
 from .._options import Options
 from .._outcomes import ONE_WORKER_FIX, Record, needs_same_process
 from .._pickler import source_files
-from .._program.top import INHERITED
+from .._program.top import INHERITED, STARTED_AT
 from .._worker.messages import Outcome, Search
 from .._worker.patterns import found_by, has_wildcard, is_cache, is_home_cache, literal_start
 from .._worker.scan import birth_time, digest_of
@@ -97,7 +98,7 @@ class MissedFiles:
         self.leftovers: list[str] = []
         """The other new files of that shard that stay on its worker."""
         self.needs_new_workers = False
-        self._has_failed = False
+        self._has_failed = self._has_cut_record = False
 
     def next_results(self) -> None:
         """The records that were read so far may lack the shards of these."""
@@ -145,7 +146,9 @@ class MissedFiles:
         """Takes the record of the whole job."""
         if record is None or not self._options.watch:
             return
-        for text in notes_on(record, self._has_failed):
+        # The merged record of many shards may be cut, but misses were searched in that of each shard.
+        observations = [each for each in record["observations"] if self._has_cut_record or not _is_cut(each)]
+        for text in notes_on({**record, "observations": observations}, self._has_failed):
             notice(text)
 
     def _path_of(self, name: str) -> Path:
@@ -210,6 +213,7 @@ class MissedFiles:
         ]
         fields = ("kind", "subject", "detail", "failed")
         observations = [dict(zip(fields, (*each, False), strict=True)) for attempt in attempts for each in attempt["observations"]]
+        self._has_cut_record |= any(map(_is_cut, observations))
         subjects = {
             posixpath.join("/work", re.sub(r"^~(?=/)", "/tmp", str(each["subject"]))) for each in observations if each["kind"] == "missing"
         }
@@ -260,15 +264,37 @@ class MissedFiles:
         if strays:
             message = f"A call has changed a path outside the working directory, which cannot arrive here: {named(strays)}."
             fix = 'Write below the working directory, as with TemporaryDirectory(dir="."). Make scratch files with `tempfile` in the call.'
+            folders = {each for name in strays for each in self._path_of(name).parents}
+            links = [link for link, (_, target) in origin.links.items() if target in folders and not cwd.is_relative_to(target)]
+            fix = f"To write behind your link, add {self._outputs_for(links)}." if links else fix
             return OutputError("OUTPUT_REFUSED", message, fix=fix)
         return None
 
     def _is_late(self, path: str | Path) -> bool:
         return birth_time(self._options.cwd / path) > self._options.created_at
 
+    def _is_temporary(self, path: Path) -> bool:
+        """Whether this program has made it with `tempfile`, so that the next run has another name for it."""
+        cwd, folder = self._options.cwd, Path(tempfile.gettempdir())
+        tops = (each for each in (path, *path.parents) if each.parent == folder != cwd and not cwd.is_relative_to(each) and each.exists())
+        return any((birth_time(top) or top.stat().st_ctime_ns) >= STARTED_AT for top in tops)
+
+    def _outer_link(self, name: str) -> Path | None:
+        """The link to a folder outside the project by which a path leaves it. No miss sends that folder, so the advice names all of it."""
+        cwd, path = self._options.cwd, self._path_of(name)
+        steps = [each for each in (*reversed(path.parents), path) if cwd in each.parents]
+        link = next((each for each in steps if not each.resolve().is_relative_to(cwd.resolve())), None)
+        return link if link and link.is_dir() else None
+
+    def _outputs_for(self, links: Iterable[Path]) -> str:
+        names = sorted(link.relative_to(self._options.cwd).as_posix() for link in links)
+        return f"outputs={json.dumps([*names, *(self._options.outputs or ['**'])])}"
+
     def _nameable(self, name: str) -> str:
         """`files` must exist at the first call, so a later file is sent by its folder, if that is below the working directory."""
         path = Path(name)
+        if (link := self._outer_link(name)) and link not in self._origin.sent:
+            return link.relative_to(self._options.cwd).as_posix()
         while len(path.parts) > 1 and path.parts[0] != ".." and path.name[0] != "." and self._is_late(path):
             path = path.parent
         return path.as_posix()
@@ -282,9 +308,17 @@ class MissedFiles:
         path = ", and open them by these relative paths" if any(miss.how in ("absolute", "home") for miss in misses) else ""
         create = f" Create {named(late)} before the executor." if (late := sorted(filter(self._is_late, {*public}))) else ""
         fix = f"To send your files, add Executor(files={listed}){path}.{create}{other_fix}"
-        if not public:
+        if folders := {miss.path for miss, name in names.items() if miss.path == self._outer_link(name)}:
+            fix += f" If calls write there, also add {self._outputs_for(folders)}."
+        if any(self._is_temporary(miss.path) for miss in misses):
+            fix = 'Make temporary files and folders for calls below the working directory, as with TemporaryDirectory(dir=".").'
+        elif not public:
             fix = 'Such a file may hold secrets. If the call needs one, use Executor(job={"secrets": [...]}).'
         return NotReproducibleError("NOT_SENT", f"A call found no {named(names.values())} on its worker.", path="files", fix=fix)
+
+
+def _is_cut(observation: Mapping[str, Any]) -> bool:
+    return (observation["kind"], observation["subject"]) == ("incomplete", "bound")
 
 
 def _has_added_python_to_path() -> bool:
