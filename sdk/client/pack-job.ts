@@ -25,7 +25,7 @@ import type { Captured } from './pack/environment/packed-environment.ts';
 import { withRealParent, withRealPatterns } from './pack/find-inputs.ts';
 import { type LeftOut, reportedLeftOut } from './pack/left-out.ts';
 import { packBundles } from './pack/pack-bundles.ts';
-import { packModules } from './pack/pack-module.ts';
+import type { PackedModules } from './pack/pack-module.ts';
 import { findShards } from './pack/pack-shards.ts';
 import { packStdin } from './pack/pack-stdin.ts';
 import { packTimes } from './pack/pack-times.ts';
@@ -243,7 +243,9 @@ async function packWork(given: JobFile, { folder, id, idOf, overrides, options, 
   const packing = new Packing(realpathSync(folder), { ...options, outFolders, exclude: job.exclude });
   try {
     await findWritten(packing);
-    const { module, mergeModule, languages } = await packModules(packing, job);
+    const hasModule = (job.module ?? job.merge?.module) !== undefined;
+    const modules: Partial<PackedModules> = hasModule ? await (await import('./pack/pack-module.ts')).packModules(packing, job) : {};
+    const { module, mergeModule, languages } = modules;
     const merge = job.merge && { ...job.merge, module: mergeModule };
     const needs = job.needs?.map((name, n) => idOf(name, `needs[${n}]`));
     const from = job.from && [...new Set(job.from.map((name, n) => idOf(name, `from[${n}]`)))];
