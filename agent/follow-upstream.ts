@@ -7,11 +7,13 @@ import { rootOf } from '#agent/inference/upstream/upstream-traits.ts';
 import { upstream } from '#agent/inference/upstream/upstream.ts';
 import type { OfferedUpstream } from '#agent/models/offered-model.ts';
 import { termsOf, type UpstreamOffers } from '#agent/models/upstream-offers.ts';
+import { HASHED_ORIGIN } from '#contract/agent/upstream-report.ts';
 import { isRetryable } from '#contract/inference/generation-end.ts';
 import { Label } from '#contract/primitives.ts';
 import type { Cancellable, Host } from '#runtime/actor/host.ts';
 import { GridError, messageOf } from '#runtime/errors.ts';
 import { sha256Hex } from '#runtime/identity/digest.ts';
+import { isLoopback } from '#runtime/listen-url.ts';
 
 import type { AgentOptions } from './agent-options.ts';
 
@@ -64,10 +66,14 @@ export async function followUpstream(
       outages,
       onTemplate: () => offers.observe(engine, { takesTools: true }),
     });
+    // Only a certificate shows that an address means the same server on each machine.
+    const address = url.startsWith('https:') && !isLoopback(url) ? sha256Hex(Buffer.from(url)).slice(0, 16) : undefined;
+    const origin = traits.kind === 'ollama' && traits.weights !== undefined ? HASHED_ORIGIN : address;
     return {
       // Drop the publisher's prefix before a slash.
       name: (id.split('/').findLast(Boolean) ?? id).slice(0, 120),
       ...termsOf(sha256, used),
+      ...(origin && { origin }),
       engine,
     };
   }

@@ -373,31 +373,34 @@ export class ModelCatalog {
     });
   }
 
-  #serverTraits(model: ModelRow): Pick<FoundModel, ServerAbility | 'chatContextSize' | 'variants' | 'hasReadImages'> {
+  #serverTraits({ model, server }: Entry): Pick<FoundModel, ServerAbility | 'chatContextSize' | 'variants' | 'hasReadImages'> {
     if (model.size !== UPSTREAM_SIZE) return {};
     const offered = [...this.#offers.values()].flatMap(({ models }) => models.find((one) => isServedBy(one, model)) ?? []);
     if (offered.length === 0) return { hasReadImages: false };
+    const permitted = this.#permittedOffers(model.name, (one) => isServedBy(one, model));
     return {
       ...abilitiesFrom((ability) => offered.every((one) => one[ability])),
       chatContextSize: offered.find(({ chatContextSize }) => chatContextSize)?.chatContextSize,
-      variants: variantsOf(this.#permittedOffers(model.name).filter((one) => isServedBy(one, model))),
+      variants: variantsOf(permitted, server),
       hasReadImages: offered.some(({ readsImages }) => readsImages),
     };
   }
 
   /** A device that may not run the model must not make its name ambiguous. */
-  #permittedOffers(name: string): OfferedModel[] {
+  #permittedOffers(name: string, isWanted: (one: OfferedModel) => boolean): (OfferedModel & { readonly device: string })[] {
     const limits = this.settingsOf(name);
-    return [...this.#offers.values()].flatMap(({ device, models }) => (permits(limits, this.#serving.get(device) ?? {}) ? models : []));
+    return [...this.#offers.values()].flatMap(({ device, models }) =>
+      permits(limits, this.#serving.get(device) ?? {}) ? models.filter(isWanted).map((one) => ({ ...one, device })) : [],
+    );
   }
 
   #fixedNameOf({ model: { name, sha256 }, server, stored }: Entry): string | undefined {
     if ((server ?? stored) !== null) return undefined;
     const isNamesake = (other: ModelRow): boolean => areNamesakes(other.name, name) && other.sha256 !== sha256;
-    const offered = this.#permittedOffers(name).filter(({ replica }) => !replica);
+    const offered = this.#permittedOffers(name, (one) => !one.replica && isNamesake(one));
     const own = this.#pools.values().flatMap((entry) => ((entry.server ?? entry.stored) === null ? [] : [entry.model]));
     const isFirst = (this.#firstOffered.get(name) ?? sha256) === sha256;
-    return isFirst && !offered.some(isNamesake) && !own.some(isNamesake) ? undefined : hashedName(name, sha256);
+    return isFirst && offered.length === 0 && !own.some(isNamesake) ? undefined : hashedName(name, sha256);
   }
 
   #foundOf(entry: Entry): FoundModel {
@@ -410,7 +413,7 @@ export class ModelCatalog {
       architecture: row?.header.architecture,
       images: imageInputOf({ stored: row, serving: this.#serving, offering }),
       hasReadImages: hasPassed(trial ?? row?.trial, 'images'),
-      ...this.#serverTraits(model),
+      ...this.#serverTraits(entry),
       hasUnidentifiedWeights: model.size === UPSTREAM_SIZE && (server === undefined || !isSelfContained(server)),
       definition: entry.definition,
       fixedName: this.#fixedNameOf(entry),

@@ -70,7 +70,7 @@ export class ModelHosts {
 
   mayHave(device: string, scope: RequestScope): boolean {
     const one = this.serving.get(device);
-    return deviceMayHave(one?.rules ?? NO_RULES, one ?? {}, scope) && permits(scope.limits ?? {}, one ?? {});
+    return deviceMayHave(one?.rules ?? NO_RULES, one ?? {}, scope) && permits(scope.limits ?? {}, one ?? { device });
   }
 
   poolsOf(device: string): readonly string[] {

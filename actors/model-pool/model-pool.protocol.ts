@@ -340,6 +340,15 @@ export interface OfferedModel extends ModelRow, ServerAbilities<true> {
   readonly isContextAssumed?: true | undefined;
   readonly chatContextSize?: number | undefined;
   readonly weights?: string | undefined;
+  readonly origin?: UpstreamReport['origin'];
+}
+
+/** An upstream, or a replica of a model server. */
+export interface ModelServer {
+  readonly device: string;
+  readonly origin: string;
+  readonly contextSize: number;
+  readonly sequences: number;
 }
 
 /** The distinct values that the servers of a model report. The contexts ascend. */
@@ -350,6 +359,8 @@ export interface ServerVariants {
   readonly hasUnknownContext: boolean;
   /** The number of servers that the grid has not started. */
   readonly upstreams: number;
+  /** Those with the largest context come first, and among them those with the most sequences. */
+  readonly servers: readonly ModelServer[];
 }
 
 /** A model that accepts requests. It has an ability if all of its servers are known to, and none is defined while no server offers it. */

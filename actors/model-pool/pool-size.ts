@@ -47,7 +47,8 @@ export class PoolSize {
     if ('shrink' in scaling) return replicas.shrink();
     if (servers !== undefined) {
       for (const entry of replicas.all) entry.retiring = false;
-      return queues.items[0] && servers.start({ claimant: 'batch', scope: queues.items[0].scope });
+      const first = queues.items.find(({ scope }) => scope.limits?.devices === undefined);
+      return first && servers.start({ claimant: 'batch', scope: first.scope });
     }
     const forImages = queues.items.every(({ images }) => images === true);
     const scopes = [...new Map(queues.items.map(({ scope }) => [keyOfScope(scope), scope])).values()];

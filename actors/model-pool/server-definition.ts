@@ -37,3 +37,8 @@ export function isSelfContained({ spec }: Pick<ModelServerRow, 'spec'>): boolean
   const image = spec.environment && imageOf(spec.environment);
   return !hasAccess(spec) && spec.buckets === undefined && image?.includes('@') === true;
 }
+
+/** Whether a replica may fetch weights when it starts. Its agent cannot hash those. */
+export function mayDownload({ spec }: Pick<ModelServerRow, 'spec'>): boolean {
+  return spec.network?.allow !== undefined || spec.buckets !== undefined;
+}

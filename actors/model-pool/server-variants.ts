@@ -1,14 +1,21 @@
+import { HASHED_ORIGIN } from '#contract/agent/upstream-report.ts';
+import type { ModelServerRow } from '#store/stored-models.ts';
+
 import type { FoundModel, OfferedModel, ServerVariants } from './model-pool.protocol.ts';
+import { mayDownload } from './server-definition.ts';
 
 /** Upstreams that list one id count as one model, although their files and contexts may differ. */
 
-export function variantsOf(offered: readonly OfferedModel[]): ServerVariants {
+/** @param server the model's definition, if the grid starts its server */
+export function variantsOf(offered: readonly (OfferedModel & { readonly device: string })[], server?: ModelServerRow): ServerVariants {
+  const ofReplicas = server !== undefined && !mayDownload(server) ? HASHED_ORIGIN : undefined;
   return joinVariants(
-    offered.map(({ contextSize, isContextAssumed, weights, replica }) => ({
+    offered.map(({ device, origin, contextSize, sequences = 1, isContextAssumed, weights, replica }) => ({
       contextSizes: isContextAssumed === true ? [] : [contextSize],
       weights: weights === undefined ? [] : [weights],
       hasUnknownContext: isContextAssumed === true,
       upstreams: Number(replica === undefined),
+      servers: [{ device, origin: (replica ? ofReplicas : origin) ?? device, contextSize, sequences }],
     })),
   );
 }
@@ -19,6 +26,9 @@ export function joinVariants(all: readonly ServerVariants[]): ServerVariants {
     weights: [...new Set(all.flatMap(({ weights }) => weights))],
     hasUnknownContext: all.some(({ hasUnknownContext }) => hasUnknownContext),
     upstreams: all.reduce((sum, { upstreams }) => sum + upstreams, 0),
+    servers: all
+      .flatMap(({ servers }) => servers)
+      .sort((a, b) => b.contextSize - a.contextSize || b.sequences - a.sequences || (a.device < b.device ? -1 : 1)),
   };
 }
 

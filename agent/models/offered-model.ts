@@ -31,6 +31,7 @@ export interface OfferedUpstream extends Pick<UpstreamReport, 'isContextAssumed'
   readonly takesImages: boolean;
   readonly contextSize: number;
   readonly replica?: UpstreamReport['replica'];
+  readonly origin?: UpstreamReport['origin'];
   readonly engine: StartEngine;
 }
 

@@ -6,6 +6,9 @@ import { JobId, Label, Sha256 } from '../primitives.ts';
 
 export const MAX_OFFERED_MODELS = 256;
 
+/** The origin of all servers whose weights the grid compares by a hash. */
+export const HASHED_ORIGIN = 'hashed';
+
 /** A model that an agent reaches over HTTP. Such models come and go while the agent runs, so its vitals list them. */
 export const UpstreamReport = z.object({
   name: Label,
@@ -17,6 +20,8 @@ export const UpstreamReport = z.object({
   ...abilitiesFrom(() => z.literal(true).optional()),
   /** Tells different files apart that servers offer under one id. */
   weights: z.string().max(100).optional(),
+  /** Equal for servers that may share a table: `HASHED_ORIGIN`, or a hash of a remote API's address. Default: the device. */
+  origin: z.string().max(100).optional(),
   /** The context of a chat, if `contextSize` is the lower limit of the server's embeddings. */
   chatContextSize: z.int().positive().optional(),
   sequences: z.int().min(1).max(4096),

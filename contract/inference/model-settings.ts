@@ -21,18 +21,22 @@ export interface DeviceLimits {
   readonly sites?: readonly string[] | undefined;
   /** Only devices in one of these device pools. */
   readonly pools?: readonly string[] | undefined;
+  /** For a request: only the devices with these ids. */
+  readonly devices?: readonly string[] | undefined;
   /** For a model with an adapter: the limits of its base, which apply as well. */
   readonly baseLimits?: readonly (DeviceLimits & { readonly model: string })[] | undefined;
 }
 
 interface LimitedDevice {
+  readonly device?: string | undefined;
   readonly trusted?: boolean | undefined;
   readonly site?: string | null | undefined;
   readonly pools?: readonly string[] | undefined;
 }
 
 /** Whether the model may be on the device. Whose prompts the device may have is a separate check (`mayHave`). */
-export function permits({ trustedOnly, sites, pools, baseLimits }: DeviceLimits, device: LimitedDevice): boolean {
+export function permits({ trustedOnly, sites, pools, devices, baseLimits }: DeviceLimits, device: LimitedDevice): boolean {
+  if (devices?.includes(device.device ?? '') === false) return false;
   if (baseLimits?.some((limits) => !permits(limits, device)) === true) return false;
   if (trustedOnly === true && device.trusted !== true) return false;
   if (sites !== undefined && (device.site == null || !sites.includes(device.site))) return false;

@@ -57,6 +57,16 @@ describe('an export', () => {
     expect(await contents(target)).toEqual(await contents(orm));
   });
 
+  it('restores the revisions that keep discarded answers from being used again', async () => {
+    const orm = await opened('fresh');
+    await createPostgresStore(orm).reviseRequests('acme', ['a'], 'first');
+    const file = path.join(await temporaryFolder('dump'), 'grid.export');
+    await exportGrid({ orm, objects: memoryObjects(), file, key: KEY, withObjects: true, at: 99, ...calm });
+    const target = await opened('empty');
+    await take(file, target);
+    expect(await createPostgresStore(target).requestRevisions('acme', ['a', 'b'])).toEqual({ a: 'first' });
+  });
+
   it('restores a row of more than 64 MiB', async () => {
     const orm = await opened('fresh');
     const run = async (on: MikroORM, text: string) => (await sql.raw(text).execute(on.em.fork().getKysely())).rows;

@@ -37,13 +37,13 @@ it('every row gets exactly one answer, although the client, a machine and the co
       env: { ...process.env, CORPGRID_CREDENTIALS: 'none', CORPGRID_URL: grid.url, CORPGRID_KEY: grid.adminKey },
     });
 
-  const interrupted = start();
+  const interrupted = start('--all-servers');
   await waitUntil('requests are in flight', () => upstream.held.length > 0);
   interrupted.kill('SIGINT');
   const [stderr, [code]] = await Promise.all([text(interrupted.stderr), once(interrupted, 'exit')]);
   expect([code, stderr]).toEqual([130, expect.stringContaining('repeat this command with --same-weights to')]);
 
-  const following = start('--same-weights');
+  const following = start('--same-weights', '--all-servers');
   const exit = once(following, 'exit');
   let printed = '';
   following.stderr.on('data', (chunk: Buffer) => void (printed += chunk.toString()));
@@ -168,8 +168,8 @@ it('the user decides about an upstream’s earlier answers, and another agent fa
 
   const batches = async () => (await grid.client.batches(10)).data.length;
   for (const [reply, count] of [
-    ['y', 2],
-    ['n', 3],
+    ['y', 3],
+    ['n', 4],
   ] as const) {
     const env = { ...process.env, CORPGRID_CREDENTIALS: 'none', CORPGRID_URL: grid.url, CORPGRID_KEY: grid.adminKey };
     const command = [process.execPath, CORPGRID, ...COMMAND].map((word) => `'${word}'`).join(' ');
@@ -258,7 +258,7 @@ it.each([
   const agent = await grid.startAgent('a', { more: ['--upstream', first.url] });
   await waitUntil('the model is offered', async () => (await grid.client.models()).length > 0);
   const { corpgrid } = await userFolder(grid, { 'in.csv': 'id,Text\n1,early\n2,late\n' });
-  const run = corpgrid(...COMMAND);
+  const run = corpgrid(...COMMAND, '--all-servers');
   await waitUntil('one row is answered', async () => (await grid.client.batches(1)).data[0]?.request_counts.completed === 1);
   await grid.startAgent('b', { more: ['--upstream', second.url] });
   await waitUntil('both machines offer the model', async () => (await grid.client.models())[0]?.replicas.length === 2);

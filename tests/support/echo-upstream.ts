@@ -9,11 +9,12 @@ export async function echoUpstream(holds: (prompt: string) => boolean) {
   const card = { id: 'echo', object: 'model', max_model_len: 4_096 };
   /** Further fields of each answer. */
   const names = {};
-  const { url } = await scriptedHttp({
+  const upstream = { reply: (prompt: string) => prompt.toUpperCase() };
+  const { url, close } = await scriptedHttp({
     '/v1/models': (response, call) => json({ data: [card] })(response, call),
     '/v1/chat/completions'(response, call) {
       const prompt = (call.body as { messages: { content: string }[] }).messages.at(-1)?.content ?? '';
-      const choice = { index: 0, delta: { role: 'assistant', content: prompt.toUpperCase() }, finish_reason: 'stop' };
+      const choice = { index: 0, delta: { role: 'assistant', content: upstream.reply(prompt) }, finish_reason: 'stop' };
       const answer = (): void =>
         events([{ ...names, choices: [choice], usage: { prompt_tokens: 1, completion_tokens: 1 } }, '[DONE]'])(response, call);
       if (!isReleased && holds(prompt)) held.push(answer);
@@ -25,5 +26,5 @@ export async function echoUpstream(holds: (prompt: string) => boolean) {
     for (const answer of held.splice(0)) answer();
   }
   onTestFinished(release);
-  return { url: `${url}/v1`, card, names, held, release };
+  return Object.assign(upstream, { url: `${url}/v1`, card, names, held, release, close });
 }

@@ -12,7 +12,9 @@ export interface Call {
 export type Reply = (response: ServerResponse, call: Call) => void;
 
 /** An HTTP server on loopback with scripted responses. A path without a reply gets a 404. */
-export async function scriptedHttp(replies: Readonly<Record<string, Reply>>): Promise<{ url: string; calls: Call[] }> {
+export async function scriptedHttp(
+  replies: Readonly<Record<string, Reply>>,
+): Promise<{ url: string; calls: Call[]; close: () => Promise<void> }> {
   const calls: Call[] = [];
   const server = createServer((request, response) => {
     void read(request).then((body) => {
@@ -24,13 +26,14 @@ export async function scriptedHttp(replies: Readonly<Record<string, Reply>>): Pr
     });
   });
   await new Promise<void>((resolve) => void server.listen(0, '127.0.0.1', resolve));
-  onTestFinished(async () => {
+  async function close(): Promise<void> {
     server.closeAllConnections();
     await new Promise((resolve) => server.close(resolve));
-  });
+  }
+  onTestFinished(close);
   const address = server.address();
   if (address === null || typeof address === 'string') throw new Error('the server has no port');
-  return { url: `http://127.0.0.1:${address.port}`, calls };
+  return { url: `http://127.0.0.1:${address.port}`, calls, close };
 }
 
 async function read(request: IncomingMessage): Promise<unknown> {

@@ -150,6 +150,8 @@ export class ServerReplicas {
   /** Starts a replica for a request that none may serve, unless one is on its way. Returns whether the request should wait. */
   startFor(request: QueuedRequest): boolean {
     const { context } = this.#args;
+    // Such a request wants only the replicas that exist.
+    if (request.scope.limits?.devices !== undefined) return false;
     // A request that has failed on a replica asks again without excluding it.
     if (request.exclude.length > 0 || this.#isClosed || context.clock.now() - request.since >= REQUEST_WAIT_MS) return false;
     const wish = { claimant: claimantOf(request), scope: request.scope };

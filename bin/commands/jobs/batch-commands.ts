@@ -71,6 +71,7 @@ const TABLE_FLAGS = [
   'askAgain',
   'sameWeights',
   'mixedWeights',
+  'allServers',
   'table',
 ] as const;
 
@@ -103,10 +104,11 @@ export function batchCommands(program: Command): void {
     .option('--schema <file>', 'JSON Schema of an object; each field becomes a column')
     .option('--query <text>', 'query of a reranker')
     .option('--truncate', 'embed or rerank the start of a text that is longer than the context')
+    .option('--all-servers', 'use all servers of the model, even if the grid cannot compare their weights (default: one of them)')
     .option('--same-weights', 'keep earlier answers without a question if the grid cannot identify the model’s weights')
     .option(
       '--mixed-weights',
-      'like --same-weights, also if a server restarted during a run, or the answers differ in files, settings, model name or fingerprint',
+      'like --same-weights and --all-servers, also if a server restarted during a run, or the answers differ in files, settings, model name or fingerprint',
     )
     .option('--ask-again', 'discard the earlier answers of these rows, also for later runs and for colleagues')
     .option('--limit <n>', 'ask only about the first rows')

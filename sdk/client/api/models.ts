@@ -13,6 +13,7 @@ export interface Batch {
   readonly request_counts: { readonly total: number; readonly completed: number; readonly failed: number };
   readonly errors: { readonly data: readonly { line: number | null; param: string | null; message: string }[] } | null;
   readonly retry_reason?: string;
+  readonly server?: { readonly origin: string; readonly unused: number };
   /** Seconds since 1970. */
   readonly created_at: number;
   readonly metadata: Readonly<Record<string, string>> | null;

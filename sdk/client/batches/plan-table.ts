@@ -20,6 +20,8 @@ export interface TableFlags extends TableSource, Omit<QuestionFlags, 'prompt'> {
   readonly sameWeights?: boolean | undefined;
   /** Also keeps the answers of a run whose servers may have had different weights. */
   readonly mixedWeights?: boolean | undefined;
+  /** Uses all servers of the model, even if the grid cannot compare their weights. */
+  readonly allServers?: boolean | undefined;
   /** Discards the earlier answers of these rows, also for later runs and for colleagues. */
   readonly askAgain?: boolean | undefined;
 }
@@ -85,6 +87,7 @@ export async function planTable(host: TableHost, packing: Packing, given: TableF
     stored,
     sameWeights: sameWeights || mixedWeights,
     mixedWeights,
+    allServers: given.allServers === true || mixedWeights || model.weights_identified,
     askAgain,
   });
 }

@@ -1,4 +1,5 @@
 import { roughDuration } from '#contract/data/duration-text.ts';
+import { system } from '#runtime/files/file-platform.ts';
 
 import type { Batch } from '../api/models.ts';
 import { counted } from '../pack/amounts.ts';
@@ -7,6 +8,7 @@ import { counted } from '../pack/amounts.ts';
 
 /** After this long without an answer, the line names the refusal of a request, or else replaces an estimate that has passed. */
 const QUIET_MS = { refused: 5_000, unexplained: 60_000 };
+const ALL_SERVERS = system === 'browser' ? '“Use all servers”' : '--all-servers';
 
 /** Why a batch has failed as a whole, as for invalid lines. */
 export function problemLines({ errors }: Batch): string[] {
@@ -40,6 +42,8 @@ export function progressMeter(now: () => number = Date.now): (batches: readonly 
     if (reason !== undefined && now() - last.at >= QUIET_MS.refused)
       return `${line}; cancel the batch to get these answers now. The grid retries after: ${reason}`;
     if (now() - last.at >= Math.max(QUIET_MS.unexplained, leftMs)) return `${line}; \`corpgrid models\` shows whether the model is ready`;
-    return leftMs === 0 ? line : `${line}, about ${roughDuration(Math.ceil(leftMs / 1_000))} left`;
+    const time = leftMs === 0 ? '' : `, about ${roughDuration(Math.ceil(leftMs / 1_000))} left`;
+    const unused = batches.at(-1)?.server?.unused ?? 0;
+    return line + time + (unused === 0 ? '' : `; ${ALL_SERVERS} adds ${counted(unused, 'server')} whose weights the grid cannot compare`);
   };
 }

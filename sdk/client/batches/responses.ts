@@ -24,6 +24,8 @@ export interface ResponseBody {
 /** What may show that an answer has other weights or settings than another, also of another run. */
 export interface WeightSigns extends Partial<Readonly<Record<SharedSign, string | undefined>>> {
   readonly device: string;
+  /** Servers of different origins may have different weights without any sign. */
+  readonly origin?: string | undefined;
   /** Comparable only on one device. */
   readonly source?: string | undefined;
 }

@@ -17,6 +17,7 @@ type Weights = StoredAnswers['weights'];
 type Origin = Omit<StoredAnswer, 'text'> & { readonly weights: Weights };
 
 const CHANGED = { reason: 'the model or its settings were changed during the run' };
+const MOVED = { reason: 'another server took over during the run, and may have other weights' };
 
 const runOf = ({ id, metadata }: Batch): string => metadata?.['run'] ?? id;
 
@@ -35,6 +36,7 @@ export class TableAnswers {
   readonly #plan: TablePlan;
   readonly #requests: Requests;
   readonly #origins = new Map<string, Origin>();
+  /** `origin` is set only if the run was to use one server. */
   #served: (ServerSigns & { readonly id: string; readonly run: string })[] = [];
   /** The answers about which `takeDoubt` has returned a cause. */
   doubted: ReadonlySet<string> = new Set();
@@ -46,6 +48,11 @@ export class TableAnswers {
     this.#plan = plan;
     this.#requests = requests;
     this.weights = plan.model.listed_weights;
+  }
+
+  /** The requests whose answers came from a server that their batch has left. */
+  get moved(): Set<string> {
+    return new Set([...this.problems].flatMap(([id, problem]) => (problem === MOVED && !this.texts.has(id) ? id : [])));
   }
 
   originOf(id: string): Omit<StoredAnswer, 'text'> {
@@ -71,7 +78,9 @@ export class TableAnswers {
    * @param only the requests to take from it. Default: all
    */
   async collect(batch: Batch, age: 'earlier' | 'this run', only?: ReadonlySet<string>): Promise<void> {
-    const { model, questions } = this.#plan;
+    const { model, questions, allServers } = this.#plan;
+    const origin = allServers ? undefined : batch.server?.origin;
+    let hasMoved = false;
     const ids: string[] = [];
     const truncatedAt = batch.metadata?.['truncated_at'];
     const isUsable = (id: string): boolean => this.accepts(id, { truncatedAt }) && (only?.has(id) ?? true);
@@ -83,7 +92,9 @@ export class TableAnswers {
       const [, question] = this.#requests.get(id) ?? [];
       if (question === undefined || this.texts.has(id) || !isUsable(id)) continue;
       const isOther = (response?.model_fingerprint ?? model.fingerprint) !== model.fingerprint;
-      const answer = isOther ? CHANGED : checkedAnswer(response, question, questions);
+      const isMoved = differ(origin, response?.model_server?.origin);
+      hasMoved ||= isMoved;
+      const answer = isOther ? CHANGED : isMoved ? MOVED : checkedAnswer(response, question, questions);
       if (typeof answer !== 'string') {
         this.problems.set(id, answer);
         continue;
@@ -95,13 +106,14 @@ export class TableAnswers {
         latest = at;
       }
       if (age === 'this run') this.#newestAt = latest;
-      if (server !== undefined) this.#served.push({ ...server, id, run: runOf(batch) });
+      if (server !== undefined) this.#served.push({ ...server, origin, id, run: runOf(batch) });
     }
     for await (const line of linesOfFile<ResponseLine>(this.#api, batch.error_file_id)) {
       ids.push(line.custom_id);
       if (isUsable(line.custom_id)) this.problems.set(line.custom_id, failureOf(line));
     }
-    if (hasEnded(batch) && batch.status !== 'failed' && ids.every((id) => this.accepts(id, { truncatedAt }))) this.collected.add(batch.id);
+    const isWhole = !hasMoved && ids.every((id) => this.accepts(id, { truncatedAt }));
+    if (hasEnded(batch) && batch.status !== 'failed' && isWhole) this.collected.add(batch.id);
   }
 
   /** Turns the answers of other weights than the newest into problems. */

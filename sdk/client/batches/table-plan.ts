@@ -66,6 +66,7 @@ export interface TablePlan {
   readonly stored: StoredAnswers;
   readonly sameWeights: boolean;
   readonly mixedWeights: boolean;
+  readonly allServers: boolean;
   readonly askAgain: boolean;
   readonly fillerOf: ReturnType<typeof rowFiller>;
   /** `truncated_at` is the context at which texts are truncated, if they are. */

@@ -104,10 +104,10 @@ export class TableRun {
 
   /** Asks if the table may have mixed weights, or else about this number of an earlier run's answers. */
   async #keepsAnswers(earlier: number): Promise<boolean> {
-    const { model, mixedWeights, isOffline } = this.#plan;
+    const { model, mixedWeights, allServers, isOffline } = this.#plan;
     const doubt = this.#answers.takeDoubt(this.batches);
     if (doubt !== undefined && !mixedWeights) {
-      const { cause: sign, condition } = await explain(this.#host, doubt);
+      const { cause: sign, condition } = await explain(this.#host, doubt, allServers);
       const cause = `Some answers of ${model.id} may have other weights or settings than the rest: ${sign}`;
       return this.#host.keepsAnswers({ cause, condition, answers: counted(this.#answers.texts.size, 'answer'), option: '--mixed-weights' });
     }
@@ -160,17 +160,22 @@ export class TableRun {
   }
 
   /** Waits for the batches, and collects their answers and failures. @throws what `keepsAnswers` throws */
-  async finish(): Promise<void> {
+  async finish(remark = ''): Promise<void> {
     if (this.batches.length === 0) return;
     const { api, follow, onProgress } = this.#host;
     const describe = progressMeter();
     const poll = async (): Promise<boolean> => {
       this.batches = await Promise.all(this.batches.map(async (batch) => (hasEnded(batch) ? batch : api.batch(batch.id))));
-      onProgress(describe(this.batches));
+      onProgress(describe(this.batches) + remark);
       return this.batches.every(hasEnded);
     };
     await follow(poll, (isOver) => isOver);
     for (const batch of this.batches) await retried(this.#host, () => this.#answers.collect(batch, 'this run', this.#joined.get(batch.id)));
+    const { moved } = this.#answers;
+    if (moved.size > 0 && this.batches.every(({ status }) => status === 'completed')) {
+      await this.#send(moved);
+      return this.finish(`; ${counted(moved.size, 'request')} repeated, because another server has taken over`);
+    }
     this.#answers.dropOtherWeights();
     this.counts.reused = this.#reused.filter((id) => this.#answers.texts.has(id)).length;
     if (await this.#keepsAnswers(0)) return;
@@ -311,7 +316,10 @@ export class TableRun {
 
   async #submit(lines: string[]): Promise<Batch> {
     const { api } = this.#host;
-    const { questions, metadata } = this.#plan;
+    const { questions, metadata, allServers } = this.#plan;
+    const [kept = ''] = this.#answers.texts.keys();
+    const origin = this.batches.findLast(({ server }) => server)?.server?.origin ?? this.#answers.originOf(kept).signs?.origin;
+    const server = !allServers && { one_server: origin ?? 'any' };
     const form = new FormData();
     form.set('purpose', 'batch');
     form.set('file', new Blob(lines), 'requests.jsonl');
@@ -320,7 +328,7 @@ export class TableRun {
       input_file_id: id,
       endpoint: questions.endpoint,
       completion_window: '24h',
-      metadata: { ...metadata, run: this.batches[0]?.metadata?.['run'] ?? id, delete_input: 'true' },
+      metadata: { ...metadata, ...server, run: this.batches[0]?.metadata?.['run'] ?? id, delete_input: 'true' },
     };
     let tries = 0;
     return retried(this.#host, async () => {

@@ -47,6 +47,8 @@ export const BatchObject = z.object({
   metadata: z.record(z.string(), z.string()).nullable(),
   /** The refusal of a request that the running batch still tries again. */
   retry_reason: z.string().optional(),
+  /** With `one_server` in the metadata: the origin of the newest answer, and the number of servers that have another. */
+  server: z.object({ origin: z.string(), unused: z.number() }).optional(),
   /** The usage of the responses in the output file. */
   usage: BatchUsage.optional(),
 });

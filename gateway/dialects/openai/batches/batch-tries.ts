@@ -4,6 +4,8 @@ import { backoffMs } from '#runtime/actor/backoff.ts';
 
 /** After this many counted failures, the error becomes the line's result. */
 const MAX_FAILED_TRIES = 4;
+/** A server may refuse one line for good as too busy, so the line then lets the others go first. */
+const MAX_BUSY_TRIES = 6;
 const MAX_RATE_LIMIT_WAIT_MS = 60_000;
 /** The delay before a line is retried when no replica can serve it. */
 const UNAVAILABLE_BACKOFF = { minMs: 1_000, maxMs: 15_000 };
@@ -23,8 +25,13 @@ export interface LineResponse {
 export class LineTries {
   #failed = 0;
   #unavailable = 0;
+  #busy = 0;
   /** The message of the latest refusal. */
   reason: string | undefined;
+
+  get givesWay(): boolean {
+    return this.#busy >= MAX_BUSY_TRIES;
+  }
 
   /**
    * The delay before the next try in milliseconds, or null if this response is final.
@@ -37,6 +44,7 @@ export class LineTries {
     this.reason = message?.replaceAll(/\s+/g, ' ').slice(0, 300);
     // Jitter spreads the retries of lines that were refused together.
     if (limitedMs !== undefined) return Math.min(MAX_RATE_LIMIT_WAIT_MS, limitedMs * (1 + random()));
+    if (code === 'rate_limit_exceeded') this.#busy += 1;
     const isUnavailable = status === 404 ? mayCome : UNAVAILABLE_CODES.has(code);
     if (isUnavailable) return backoffMs(++this.#unavailable, UNAVAILABLE_BACKOFF);
     if ((status !== 429 && status !== 503) || ++this.#failed === MAX_FAILED_TRIES) return null;

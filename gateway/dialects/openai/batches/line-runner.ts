@@ -17,6 +17,7 @@ import type { BatchInput } from './batch-input.ts';
 import { type LineResponse, LineTries } from './batch-tries.ts';
 import type { Lanes } from './lanes.ts';
 import type { LineMemory, Reservation } from './line-memory.ts';
+import { OneServer } from './one-server.ts';
 import type { RunningBatch } from './running-batch.ts';
 
 /** A batch runs twice as many lanes as its models have slots, within these bounds. Those that wait make the pool start more replicas. */
@@ -56,6 +57,7 @@ export class LineRunner {
   readonly #models = new Set<string>();
   /** After a probation, the lines that may have been in flight run in `MIN_LANES`, so that the next crash is among the first open lines. */
   readonly #narrowLines: number;
+  readonly #oneServer: OneServer;
   #startedLines = 0;
   #slots = 0;
   #bytes = 0;
@@ -64,6 +66,7 @@ export class LineRunner {
 
   constructor(options: LineRunnerOptions) {
     this.#options = options;
+    this.#oneServer = new OneServer(options.running, options.context.args.host.clock);
     this.#narrowLines = options.running.guard.isOnProbation ? MAX_LANES : 0;
   }
 
@@ -122,7 +125,7 @@ export class LineRunner {
 
   /** Runs the lines in turn, and removes each when it has its result. */
   async #runLane(lines: number[]): Promise<void> {
-    const { context, running, input, memory } = this.#options;
+    const { context, running, input, memory, lanes } = this.#options;
     let reservation: Reservation | undefined;
     const hasNext = (): boolean => lines.length > 1 && reservation?.isOwed() !== true;
     const lane = { id: context.args.randomId(), batch: { id: running.batch.id, lines: input.lines }, hasNext };
@@ -143,7 +146,13 @@ export class LineRunner {
       }
       return null;
     };
-    for (let pause = await runUntilPause(); pause !== null; pause = await runUntilPause()) await running.pause(pause);
+    for (let pause = await runUntilPause(); pause !== null; pause = await runUntilPause()) {
+      await running.pause(pause);
+      if (!tries.givesWay) continue;
+      this.#retried.delete(tries);
+      lanes.postpone([...lines.splice(1), ...lines.splice(0)]);
+      return;
+    }
   }
 
   /** Returns the delay before the next try, or null once the line has its result. */
@@ -151,11 +160,14 @@ export class LineRunner {
     const { context, by, running, input, lanes } = this.#options;
     const { randomId, host, services } = context.args;
     const requestId = randomId();
-    const { customId, model, before, response } = await running.guard.step(async () => {
+    const { customId, model, before, choice, response } = await running.guard.step(async () => {
       const { custom_id: id, body } = await input.read(line);
       if (running.models.has(body['model'])) this.#models.add(String(body['model']));
-      const known = { customId: id, model: body['model'], before: await this.#find(body['model']) };
-      return { ...known, ...(await this.#start({ by, body, requestId, isOfBatch: true, lane })) };
+      const found = await this.#find(body['model']);
+      const chosen = this.#oneServer.choose(found?.variants?.servers ?? []);
+      const caller = chosen?.devices ? { ...by, deviceLimits: { devices: chosen.devices } } : by;
+      const known = { customId: id, model: body['model'], before: found, choice: chosen };
+      return { ...known, ...(await this.#start({ by: caller, body, requestId, isOfBatch: true, lane })) };
     }, 'waiting');
     const answer = await response;
     // The settings apply at the start, but the file may be replaced while the line waits.
@@ -167,8 +179,13 @@ export class LineRunner {
       const isAwaited = host.clock.now() < running.reconnectDeadline && isInScope(by.models, String(model));
       const pause = tries.pauseAfter(answer, running.models.has(model) || isAwaited, () => host.random());
       this.#retried[pause === null ? 'delete' : 'add'](tries);
-      if (pause !== null) return pause;
       const { status, body, headers, device, signs } = answer;
+      if (status >= 500) this.#oneServer.failed(choice?.origin);
+      if (choice?.devices?.length === 0) tries.reason = 'the server that has answered so far is offline';
+      if (pause !== null) return pause;
+      const servers = (after ?? before)?.variants?.servers ?? [];
+      const origin = [...(before?.variants?.servers ?? []), ...servers].find((one) => one.device === device)?.origin ?? device;
+      if (signs !== undefined && origin !== undefined) this.#oneServer.answered(origin, servers);
       const { seenAt, stoppedAt, ...instance } = signs?.instance ?? {};
       lanes.answered(outputTokensOf(body));
       const result = {
@@ -182,7 +199,7 @@ export class LineRunner {
           model_fingerprint: status === 200 && fingerprints.size > 0 ? [...fingerprints].join() : undefined,
           answered_at: signs && host.clock.wall(),
           model_weights: signs?.weights,
-          model_server: signs?.instance && { device, ...instance, seen_at: seenAt, stopped_at: stoppedAt },
+          model_server: signs?.instance && { device, origin, ...instance, seen_at: seenAt, stopped_at: stoppedAt },
         },
         error: null,
       };

@@ -37,7 +37,7 @@
   const TABLE = /\.([ct]sv|jsonl|ndjson)$/i;
 
   let files = $state.raw<readonly DroppedFile[]>([]);
-  const form = $state({ prompt: '', query: '', schema: '', isTable: false, areDocuments: false, truncate: false, limit: null as number | null, maxTokens: null as number | null });
+  const form = $state({ prompt: '', query: '', schema: '', isTable: false, areDocuments: false, truncate: false, allServers: false, limit: null as number | null, maxTokens: null as number | null });
   const questions = $state([{ column: '', text: '', choices: '' }]);
   // A run continues only with the same texts, so they last as long as the tab.
   const draftName = $derived(`corpgrid.table.${key.slice(-6)}.${model}`);
@@ -49,7 +49,7 @@
     Object.assign(form, kept.form);
     questions.splice(0, Infinity, ...kept.questions);
   });
-  const hasOptions = $derived(form.limit !== null || form.maxTokens !== null || form.schema !== '' || form.truncate || (kind === undefined && form.query !== ''));
+  const hasOptions = $derived(form.limit !== null || form.maxTokens !== null || form.schema !== '' || form.truncate || form.allServers || (kind === undefined && form.query !== ''));
   /** A result is shown only beside the settings that it was made with. */
   const settings = $derived(JSON.stringify([model, form, questions.filter(({ column, text, choices }) => column + text + choices !== '')]));
   let step = $state<string | null>(null);
@@ -98,7 +98,7 @@
     }
     const pairs = (field: 'text' | 'choices'): string[] => questions.flatMap((each) => (each[field].trim() ? `${each.column.trim() || 'answer'}=${each[field]}` : []));
     const texts = { prompt: form.prompt || undefined, query: form.query || undefined, schema: form.schema.trim() ? SCHEMA_FILE : undefined };
-    return { model, ...source, ...texts, ask: pairs('text'), choices: pairs('choices'), truncate: form.truncate, limit: form.limit ?? undefined, maxTokens: form.maxTokens ?? undefined };
+    return { model, ...source, ...texts, ask: pairs('text'), choices: pairs('choices'), truncate: form.truncate, allServers: form.allServers, limit: form.limit ?? undefined, maxTokens: form.maxTokens ?? undefined };
   }
 
   async function keepsAnswers(choice: KeepChoice): Promise<boolean> {
@@ -168,6 +168,7 @@
       {#if kind === undefined}
         <TextField label="Query" hint="Only for a reranker. The server has not said what kind this model is." bind:value={form.query} />
       {/if}
+      <CheckField label="Use all servers" hint="If the grid cannot compare the weights of the model’s servers, a table otherwise uses one of them." bind:checked={form.allServers} />
     </Fold>
     {#if doubt !== null}
       <Notice tone="warn" role="alert">

@@ -1,136 +1,12 @@
-import { Readable } from 'node:stream';
-import { text as textOf } from 'node:stream/consumers';
-
 import { describe, expect, it } from 'vitest';
 
-import { type BatchObject, parseBatch } from '#gateway/dialects/openai/batches/batch-object.ts';
-import { Batches } from '#gateway/dialects/openai/batches/batches.ts';
 import { modelNotFound } from '#gateway/inference/errors.ts';
-import { openAiError } from '#gateway/dialects/openai/errors.ts';
-import { saveFile } from '#gateway/dialects/openai/files.ts';
-import { AdmissionControl } from '#gateway/inference/admission.ts';
-import type { InferenceContext } from '#gateway/inference/intake.ts';
 import { GridError } from '#runtime/errors.ts';
-import { virtualHost } from '#runtime/simulation/virtual-host.ts';
-import { createMemoryStore } from '#tests/support/memory-store/memory-store.ts';
-import type { BatchRow } from '#store/rows.ts';
-import type { Store } from '#store/store.ts';
-import { logRecord } from '#tests/support/log-record.ts';
-import { memoryObjects } from '#tests/support/memory-objects.ts';
-
-const ENDPOINT = '/v1/chat/completions';
-const KEY = { keyId: 'key', tenant: 't', name: 'k', role: 'submitter' } as const;
-
-/** Coordinators on one store, in virtual time. A completion takes a second. */
-function scene() {
-  const host = virtualHost(1);
-  const objects = memoryObjects();
-  const store = createMemoryStore();
-  const asked: string[] = [];
-  let ids = 0;
-  let failures = 0;
-  /** The error that every line, or every line for one model, gets instead of a completion. */
-  let refusal: GridError | null = null;
-  let refusing: string | null = null;
-  const names = ['m'];
-
-  /** A line with `crashes` kills its coordinator. A dead one never hears from the store again. */
-  function coordinator(): { batches: Batches; context: InferenceContext; kill: () => void; isDead: () => boolean } {
-    let isDead = false;
-    const flaky: Store = {
-      ...store,
-      async recordBatchResults(...results) {
-        if ((failures -= 1) >= 0) throw new Error('the disk is full');
-        return store.recordBatchResults(...results);
-      },
-    };
-    const mortal = new Proxy(flaky, { get: (all, name: keyof Store) => (isDead ? () => new Promise(() => {}) : all[name]) });
-    const services = { store: mortal, objects, log: logRecord(), retrying: async <T>(work: () => Promise<T>) => work() };
-    const models = { names: async () => names.map((name) => ({ model: { name } })) };
-    const args = { services, host, models, randomId: () => `id-${(ids += 1)}` } as unknown as InferenceContext['args'];
-    const context = { args, admission: new AdmissionControl(store, host.clock) };
-    const batches = new Batches(context, {
-      async [ENDPOINT](_context, { by, body }) {
-        const { headers } = await context.admission.admit(by, () => 0);
-        const { model, q, crashes, data, ms = 1_000 } = body as { model: string; q: string; crashes?: string; data?: unknown; ms?: number };
-        isDead ||= crashes === q;
-        if (isDead) return new Promise(() => {});
-        if (refusal !== null && (refusing ?? model) === model)
-          return { headers, over: Promise.resolve(openAiError(refusal, 'r')), cancel: () => {} };
-        asked.push(q);
-        const { promise, resolve } = Promise.withResolvers<{ status: number; body: object }>();
-        const timer = host.scheduler.after(ms, () =>
-          resolve({
-            status: 200,
-            body: { data, usage: { prompt_tokens: 3, completion_tokens: 2, completion_tokens_details: { reasoning_tokens: 1 } } },
-          }),
-        );
-        const cancel = (): void => {
-          timer.cancel();
-          resolve({ status: 503, body: {} });
-        };
-        return { headers, over: promise, cancel };
-      },
-    });
-    return { batches, context, kill: () => void (isDead = true), isDead: () => isDead };
-  }
-
-  async function submit(
-    { context }: { context: InferenceContext },
-    lines: number,
-    { id = 'batch_1', model = 'm', seconds = 86_400, more = {} } = {},
-  ): Promise<BatchRow> {
-    const text = Array.from({ length: lines }, (_, n) =>
-      JSON.stringify({ custom_id: `${n}`, method: 'POST', url: ENDPOINT, body: { model, q: `${n}`, ...more } }),
-    );
-    const file = await saveFile(context, {
-      tenant: 't',
-      purpose: 'batch',
-      filename: 'f',
-      read: () => Readable.from([Buffer.from(text.join('\n'))]),
-    });
-    const now = Math.floor(host.clock.wall() / 1_000);
-    const never = { in_progress_at: null, finalizing_at: null, completed_at: null, failed_at: null, expired_at: null, cancelling_at: null, cancelled_at: null }; // prettier-ignore
-    const batch: BatchObject = {
-      id, object: 'batch', endpoint: ENDPOINT, model: null, errors: null, input_file_id: file.id, completion_window: '24h',
-      status: 'validating', output_file_id: null, error_file_id: null, created_at: now, expires_at: now + seconds, ...never,
-      request_counts: { total: 0, completed: 0, failed: 0 }, metadata: null,
-    }; // prettier-ignore
-    const row = {
-      id: batch.id,
-      tenant: 't',
-      apiKey: KEY.keyId,
-      open: true,
-      body: JSON.stringify(batch),
-      createdAt: host.clock.wall(),
-      cancelAt: null,
-      suspicion: 0,
-    };
-    await store.saveBatch(row);
-    return row;
-  }
-
-  async function shown(id = 'batch_1'): Promise<BatchObject> {
-    const row = await store.findBatch(id);
-    if (row === null) throw new Error('there is no batch');
-    return parseBatch(row);
-  }
-
-  async function contentOf(id: string | null): Promise<string> {
-    const file = await store.findFile(id ?? '');
-    return (await textOf((await objects.open(file?.sha256 ?? ''))?.stream ?? Readable.from([]))).trimEnd();
-  }
-
-  return {
-    host, store, objects, contentOf, asked, coordinator, submit, shown, names,
-    failWrites: (times: number) => void (failures = times),
-    refuse: (error: GridError | null, model: string | null = null) => void ([refusal, refusing] = [error, model]),
-  }; // prettier-ignore
-}
+import { batchScene, KEY } from '#tests/support/batch-scene.ts';
 
 describe('a batch', () => {
   it('reports the total usage of its completions', async () => {
-    const { host, coordinator, submit, shown } = scene();
+    const { host, coordinator, submit, shown } = batchScene();
     const one = coordinator();
     await submit(one, 40);
     void one.batches.hold();
@@ -143,7 +19,7 @@ describe('a batch', () => {
   });
 
   it('is throttled by its key’s rate limit, and fails no line because of it', async () => {
-    const { host, store, asked, coordinator, submit, shown } = scene();
+    const { host, store, asked, coordinator, submit, shown } = batchScene();
     await store.setKeyLimits(KEY.keyId, { requestsPerMinute: 10, tokensPerMinute: null, monthlyTokens: null });
     const one = coordinator();
     await submit(one, 60);
@@ -155,7 +31,7 @@ describe('a batch', () => {
   });
 
   it('runs on one of two coordinators, and moves to the other when that one is lost', async () => {
-    const { host, asked, coordinator, submit, shown } = scene();
+    const { host, asked, coordinator, submit, shown } = batchScene();
     const [one, two] = [coordinator(), coordinator()];
     await submit(one, 150);
     void one.batches.hold();
@@ -171,7 +47,7 @@ describe('a batch', () => {
   });
 
   it('does not wait for memory until the lanes of another batch have ended', async () => {
-    const { host, coordinator, submit, shown } = scene();
+    const { host, coordinator, submit, shown } = batchScene();
     const one = coordinator();
     // Two such lines fit at a time.
     const large = { max_tokens: 4_000, logprobs: true, top_logprobs: 20 };
@@ -188,7 +64,7 @@ describe('a batch', () => {
   });
 
   it('stores a few results without waiting for more', async () => {
-    const { host, store, coordinator, submit } = scene();
+    const { host, store, coordinator, submit } = batchScene();
     const one = coordinator();
     await submit(one, 40, { more: { ms: 60_000 } });
     void one.batches.hold();
@@ -198,7 +74,7 @@ describe('a batch', () => {
   });
 
   it('can be cancelled through the other coordinator', async () => {
-    const { host, asked, coordinator, submit, shown } = scene();
+    const { host, asked, coordinator, submit, shown } = batchScene();
     const [one, two] = [coordinator(), coordinator()];
     const row = await submit(one, 400);
     void one.batches.hold();
@@ -213,7 +89,7 @@ describe('a batch', () => {
   });
 
   it('continues after a failed write', async () => {
-    const { host, coordinator, submit, shown, failWrites } = scene();
+    const { host, coordinator, submit, shown, failWrites } = batchScene();
     const one = coordinator();
     await submit(one, 60);
     failWrites(1);
@@ -226,7 +102,7 @@ describe('a batch', () => {
   });
 
   it.each([10, 100_000])('writes answers with %i numbers in their order, with their usage, and keeps their rows small', async (length) => {
-    const { host, store, contentOf, coordinator, submit, shown } = scene();
+    const { host, store, contentOf, coordinator, submit, shown } = batchScene();
     const data = [{ 'a"’': Array.from({ length }, (_, n) => n) }, null, [], {}];
     const one = coordinator();
     await submit(one, 3, { more: { data } });
@@ -244,7 +120,7 @@ describe('a batch', () => {
   });
 
   it('fails with the cause if the object of an answer is lost', async () => {
-    const { host, store, coordinator, submit, shown } = scene();
+    const { host, store, coordinator, submit, shown } = batchScene();
     const one = coordinator();
     await submit(one, 33);
     await store.recordBatchResults('batch_1', [{ line: 0, failed: false, body: '{}', object: 'a'.repeat(64) }]);
@@ -255,7 +131,7 @@ describe('a batch', () => {
   });
 
   it('fails when its input is gone', async () => {
-    const { host, store, coordinator, submit, shown } = scene();
+    const { host, store, coordinator, submit, shown } = batchScene();
     const one = coordinator();
     await submit(one, 1);
     await store.deleteFile((await shown()).input_file_id);
@@ -266,7 +142,7 @@ describe('a batch', () => {
   });
 
   it('delivers its results so far if its input is lost while it waits for machines', async () => {
-    const { host, store, objects, contentOf, coordinator, submit, shown, refuse } = scene();
+    const { host, store, objects, contentOf, coordinator, submit, shown, refuse } = batchScene();
     const one = coordinator();
     await submit(one, 100, { more: { padding: 'x'.repeat(20_000) } });
     void one.batches.hold();
@@ -289,7 +165,7 @@ describe('a batch', () => {
   const LARGE = { n: 4_000 };
 
   it('runs large lines one at a time, without holding up small ones', async () => {
-    const { host, coordinator, submit, shown } = scene();
+    const { host, coordinator, submit, shown } = batchScene();
     const one = coordinator();
     const ids = ['batch_1', 'batch_2', 'batch_3'];
     const rows = [];
@@ -310,9 +186,9 @@ describe('a batch', () => {
   });
 
   it('releases its memory while its model is unavailable, and resumes when it returns', async () => {
-    const { host, asked, coordinator, submit, shown, names, refuse } = scene();
+    const { host, asked, coordinator, submit, shown, names, refuse } = batchScene();
     names.push('away');
-    refuse(new GridError('UNREACHABLE', 'no connected device offers it'), 'away');
+    refuse(new GridError('UNREACHABLE', 'no connected device offers it'), ({ model }) => model === 'away');
     const one = coordinator();
     await submit(one, 40, { id: 'batch_1', model: 'away', more: LARGE });
     await submit(one, 5, { id: 'batch_2', more: LARGE });
@@ -332,7 +208,7 @@ describe('a batch', () => {
   });
 
   it('expires even while it waits for memory', async () => {
-    const { host, coordinator, submit, shown } = scene();
+    const { host, coordinator, submit, shown } = batchScene();
     const one = coordinator();
     await submit(one, 1, { id: 'batch_1', more: { ...LARGE, ms: 600_000 } });
     await submit(one, 1, { id: 'batch_2', seconds: 60, more: LARGE });
@@ -344,7 +220,7 @@ describe('a batch', () => {
   });
 
   it('fails with the cause if it crashes each coordinator, and the batch beside it completes', async () => {
-    const { host, contentOf, coordinator, submit, shown } = scene();
+    const { host, contentOf, coordinator, submit, shown } = batchScene();
     let one = coordinator();
     await submit(one, 200, { id: 'batch_1', more: { crashes: '90' } });
     await submit(one, 400, { id: 'batch_2' });
@@ -366,7 +242,7 @@ describe('a batch', () => {
     ['killed while its model works', 10],
     ['killed while its model is unavailable', 30],
   ])('completes although its coordinators are %s, %i times in a row', async (how, times) => {
-    const { host, coordinator, submit, shown, refuse } = scene();
+    const { host, coordinator, submit, shown, refuse } = batchScene();
     await submit(coordinator(), 2, { more: { ms: 60_000 } });
     if (how.endsWith('unavailable')) refuse(new GridError('UNREACHABLE', 'no connected device offers it'));
     for (let n = 0; n < times; n++) {
@@ -389,7 +265,7 @@ describe('a batch', () => {
     ['429', new GridError('BUSY', 'too many requests wait for model m')],
     ['404', modelNotFound('m')],
   ])('waits for unavailable machines instead of failing its lines with %s', async (_status, refusal) => {
-    const { host, coordinator, submit, shown, names, refuse } = scene();
+    const { host, coordinator, submit, shown, names, refuse } = batchScene();
     const one = coordinator();
     await host.advance(600_000);
     await submit(one, 200);
@@ -405,8 +281,22 @@ describe('a batch', () => {
     one.batches.close();
   });
 
+  it('answers the other lines while a server refuses more lines as too busy than it has lanes', async () => {
+    const { host, coordinator, submit, shown, refuse } = batchScene();
+    const one = coordinator();
+    refuse(new GridError('BUSY', 'too many tokens'), ({ q }) => Number(q) < 40);
+    await submit(one, 100);
+    void one.batches.hold();
+    await host.advance(120_000);
+    expect(await shown()).toMatchObject({ request_counts: { completed: 60, failed: 0 }, retry_reason: 'too many tokens' });
+    refuse(null);
+    await host.advance(30_000);
+    expect(await shown()).toMatchObject({ status: 'completed', request_counts: { total: 100, completed: 100 } });
+    one.batches.close();
+  });
+
   it('waits for machines no longer than its window', async () => {
-    const { host, coordinator, submit, shown, refuse } = scene();
+    const { host, coordinator, submit, shown, refuse } = batchScene();
     const one = coordinator();
     await submit(one, 40, { seconds: 4 * 3_600 });
     refuse(modelNotFound('m'));
@@ -424,7 +314,7 @@ describe('a batch', () => {
     ['expired', 'before its validation', 0],
     ['expired', 'after its coordinator was killed', 32],
   ])('omits no line when it is %s %s', async (status, when, completed) => {
-    const { host, store, contentOf, coordinator, submit, shown } = scene();
+    const { host, store, contentOf, coordinator, submit, shown } = batchScene();
     const [one, two] = [coordinator(), coordinator()];
     const row = await submit(one, 600, { seconds: status === 'expired' ? 15 : 86_400, more: { ms: 10_000 } });
     if (!when.startsWith('before')) void one.batches.hold();
@@ -454,7 +344,7 @@ describe('a batch', () => {
   });
 
   it('says why it cannot list its lines if it is cancelled after its input was deleted', async () => {
-    const { host, store, coordinator, submit, shown } = scene();
+    const { host, store, coordinator, submit, shown } = batchScene();
     const one = coordinator();
     await one.batches.cancel(await submit(one, 1));
     await store.deleteFile((await shown()).input_file_id);
@@ -468,7 +358,7 @@ describe('a batch', () => {
     ['an unknown model', modelNotFound('none')],
     ['a model that cannot be loaded', new GridError('MODEL_FAILED', 'its host died')],
   ])('fails its lines soon for %s', async (_why, refusal) => {
-    const { host, coordinator, submit, shown, refuse } = scene();
+    const { host, coordinator, submit, shown, refuse } = batchScene();
     const one = coordinator();
     await host.advance(60_000);
     await submit(one, 20, { model: 'none' });
@@ -480,7 +370,7 @@ describe('a batch', () => {
   });
 
   it('ends within seconds when its key is revoked', async () => {
-    const { host, store, asked, coordinator, submit, shown } = scene();
+    const { host, store, asked, coordinator, submit, shown } = batchScene();
     await store.createApiKey({ id: KEY.keyId, tenant: 't', name: 'k', role: 'submitter', createdAt: 1, revokedAt: null }, 'hash');
     const one = coordinator();
     await submit(one, 1_000);

@@ -1,0 +1,80 @@
+import { readFile, writeFile } from 'node:fs/promises';
+import path from 'node:path';
+
+import { expect, it } from 'vitest';
+
+import { echoUpstream } from '#tests/support/echo-upstream.ts';
+import { userFolder } from '#tests/support/user-folder.ts';
+import { waitUntil } from '#tests/support/wait-until.ts';
+
+import { startTestGrid } from './grid-under-test.ts';
+
+const COMMAND = ['batches', 'run', '--model', 'echo', '--csv', 'in.csv', '--prompt', '{Text}', '--table', 'out.csv', '--json'];
+const tableOf = (rows: number): string => `Text\n${Array.from({ length: rows }, (_, n) => `row ${n}\n`).join('')}`;
+
+/** Two upstreams that show the same model and answer differently. The first has the larger context, and holds the rows from `heldFrom` on. */
+async function twoServers(heldFrom = Infinity) {
+  const first = await echoUpstream((prompt) => Number(prompt.slice(4)) >= heldFrom);
+  const second = await echoUpstream(() => false);
+  first.card.max_model_len *= 2;
+  first.reply = () => 'first';
+  second.reply = () => 'second';
+  const grid = await startTestGrid();
+  const [agent] = await Promise.all([first, second].map(({ url }, at) => grid.startAgent(`pc${at}`, { more: ['--upstream', url] })));
+  await waitUntil('both machines offer the model', async () => (await grid.client.models())[0]?.replicas.length === 2);
+  const { corpgrid, folder } = await userFolder(grid, { 'in.csv': tableOf(60) });
+  async function authors(): Promise<Record<string, number>> {
+    const rows = (await readFile(path.join(folder, 'out.csv'), 'utf8')).trim().split('\n').slice(1);
+    return Object.fromEntries(
+      Array.from(
+        Map.groupBy(rows, (row) => row.split(',')[1]),
+        ([name, { length }]) => [name, length],
+      ),
+    );
+  }
+  const answered = (count: number) =>
+    waitUntil('the first rows are answered', async () => (await grid.client.batches(1)).data[0]?.request_counts.completed >= count);
+  return { grid, agent, first, corpgrid, folder, authors, answered };
+}
+
+it('upstreams that differ without a sign give no mixed table, also when rows are added', async () => {
+  const { corpgrid, folder, authors } = await twoServers();
+  expect(await corpgrid(...COMMAND)).toMatchObject({ code: 0 });
+  expect(await authors()).toEqual({ first: 60 });
+  await writeFile(path.join(folder, 'in.csv'), tableOf(120));
+  expect(JSON.parse((await corpgrid(...COMMAND, '--same-weights')).stdout)).toMatchObject({ reused: 60, sent: 60 });
+  expect(await authors()).toEqual({ first: 120 });
+});
+
+it('--all-servers uses each upstream', async () => {
+  const { first, corpgrid, authors, answered } = await twoServers(0);
+  const run = corpgrid(...COMMAND, '--all-servers');
+  await answered(1);
+  first.release();
+  expect(await run).toMatchObject({ code: 0 });
+  expect(await authors()).toHaveProperty('second');
+  expect(Object.values(await authors()).reduce((sum, rows) => sum + rows)).toBe(60);
+});
+
+it.each(['machine', 'server'])('another upstream answers all rows if the first %s is killed', async (victim) => {
+  const { agent, first, corpgrid, authors, answered } = await twoServers(20);
+  const run = corpgrid(...COMMAND);
+  await answered(20);
+  await (victim === 'machine' ? agent.kill() : first.close());
+  expect(await run).toMatchObject({ code: 0 });
+  expect(await authors()).toEqual({ second: 60 });
+  expect(JSON.parse((await corpgrid(...COMMAND, '--same-weights')).stdout)).toMatchObject({ reused: 60, sent: 0 });
+  expect(await authors()).toEqual({ second: 60 });
+});
+
+it('a change of the server is also repaired after --no-wait, unless --all-servers keeps the answers', async () => {
+  const { grid, agent, corpgrid, authors, answered } = await twoServers(20);
+  await corpgrid(...COMMAND, '--no-wait');
+  await answered(20);
+  await agent.kill();
+  await waitUntil('the batch has ended', async () => (await grid.client.batches(1)).data[0]?.status === 'completed');
+  const kept = await corpgrid(...COMMAND, '--table', 'kept.csv', '--same-weights', '--all-servers');
+  expect(JSON.parse(kept.stdout)).toMatchObject({ reused: 60, sent: 0 });
+  expect(JSON.parse((await corpgrid(...COMMAND, '--same-weights')).stdout)).toMatchObject({ reused: 40, sent: 20 });
+  expect(await authors()).toEqual({ second: 60 });
+});

@@ -1,0 +1,53 @@
+import { expect, it } from 'vitest';
+
+import { HASHED_ORIGIN } from '#contract/agent/upstream-report.ts';
+import { OneServer } from '#gateway/dialects/openai/batches/one-server.ts';
+import type { RunningBatch } from '#gateway/dialects/openai/batches/running-batch.ts';
+import { virtualHost } from '#runtime/simulation/virtual-host.ts';
+
+const server = (device: string, origin = device) => ({ device, origin, contextSize: 1, sequences: 1 });
+const [A, B] = [server('a'), server('b')];
+
+function scene(more: object = { metadata: { one_server: 'any' } }) {
+  const host = virtualHost(1);
+  const running = { batch: { in_progress_at: host.clock.wall() / 1_000, ...more } } as RunningBatch;
+  return { host, running, one: new OneServer(running, host.clock) };
+}
+
+it('starts on the named server, or else on the best, and leaves other batches alone', () => {
+  expect(scene().one.choose([A, B])?.devices).toEqual(['a']);
+  expect(scene({ metadata: { one_server: 'b' } }).one.choose([A, B])?.devices).toEqual(['b']);
+  expect(scene({ metadata: { one_server: 'a' }, server: { origin: 'b' } }).one.choose([A, B])?.devices).toEqual(['b']);
+  expect(scene({ metadata: null }).one.choose([A, B])).toBeUndefined();
+});
+
+it('uses all servers whose weights are hashed, or that share an address', () => {
+  const hashed = [server('c', HASHED_ORIGIN), server('d', HASHED_ORIGIN)];
+  expect(scene().one.choose(hashed)).toEqual({ origin: HASHED_ORIGIN, devices: undefined });
+  expect(scene().one.choose([...hashed, A])?.devices).toEqual(['c', 'd']);
+  expect(scene().one.choose([server('c', 'api'), A, server('d', 'api')])?.devices).toEqual(['c', 'd']);
+});
+
+it('leaves a server at once if it fails before its first answer', () => {
+  const { one } = scene();
+  one.failed(one.choose([A, B])?.origin);
+  expect(one.choose([A, B])?.devices).toEqual(['b']);
+  one.failed('a');
+  expect(one.choose([A, B])?.devices).toEqual(['b']);
+});
+
+it.each([
+  [10_000, 10_000],
+  [600_000, 60_000],
+])('waits after %d ms of work for %d ms until it leaves a lost server', async (workMs, patienceMs) => {
+  const { host, running, one } = scene();
+  one.choose([A, B]);
+  one.answered('a', [A, B]);
+  expect(running.batch.server).toEqual({ origin: 'a', unused: 1 });
+  await host.advance(workMs);
+  expect(one.choose([B])?.devices).toEqual([]);
+  await host.advance(patienceMs - 1);
+  expect(one.choose([B])?.devices).toEqual([]);
+  await host.advance(1);
+  expect(one.choose([B])?.devices).toEqual(['b']);
+});
