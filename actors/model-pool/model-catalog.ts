@@ -29,7 +29,7 @@ import type {
   OfferedModel,
   ServingDevice,
 } from './model-pool.protocol.ts';
-import { definitionOf, isSelfContained } from './server-definition.ts';
+import { definitionOf, isSelfContained, replicaOriginOf } from './server-definition.ts';
 import { variantsOf, withLargestContext } from './server-variants.ts';
 
 export interface ModelsArgs {
@@ -381,7 +381,7 @@ export class ModelCatalog {
     return {
       ...abilitiesFrom((ability) => offered.every((one) => one[ability])),
       chatContextSize: offered.find(({ chatContextSize }) => chatContextSize)?.chatContextSize,
-      variants: variantsOf(permitted, server),
+      variants: variantsOf(permitted, server && replicaOriginOf(server)),
       hasReadImages: offered.some(({ readsImages }) => readsImages),
     };
   }
@@ -423,6 +423,7 @@ export class ModelCatalog {
       server &&
       ({
         isServer: true,
+        replicaOrigin: replicaOriginOf(server),
         images: server.traits?.images === false ? 'text only' : 'accepted',
         hasReadImages: server.traits?.images === true && server.traits.areImagesAssumed !== true,
       } as const);

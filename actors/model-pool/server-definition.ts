@@ -1,3 +1,4 @@
+import { HASHED_ORIGIN } from '#contract/agent/upstream-report.ts';
 import { imageOf } from '#contract/environments/environment-request.ts';
 import { hasAccess } from '#contract/jobs/job-access.ts';
 import type { JobSpec } from '#contract/jobs/job-spec.ts';
@@ -38,7 +39,7 @@ export function isSelfContained({ spec }: Pick<ModelServerRow, 'spec'>): boolean
   return !hasAccess(spec) && spec.buckets === undefined && image?.includes('@') === true;
 }
 
-/** Whether a replica may fetch weights when it starts. Its agent cannot hash those. */
-export function mayDownload({ spec }: Pick<ModelServerRow, 'spec'>): boolean {
-  return spec.network?.allow !== undefined || spec.buckets !== undefined;
+/** Undefined if a replica may fetch weights when it starts, because its agent cannot hash those. */
+export function replicaOriginOf({ spec }: Pick<ModelServerRow, 'spec'>): string | undefined {
+  return spec.network?.allow === undefined && spec.buckets === undefined ? HASHED_ORIGIN : undefined;
 }

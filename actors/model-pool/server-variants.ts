@@ -1,21 +1,15 @@
-import { HASHED_ORIGIN } from '#contract/agent/upstream-report.ts';
-import type { ModelServerRow } from '#store/stored-models.ts';
-
 import type { FoundModel, OfferedModel, ServerVariants } from './model-pool.protocol.ts';
-import { mayDownload } from './server-definition.ts';
 
 /** Upstreams that list one id count as one model, although their files and contexts may differ. */
 
-/** @param server the model's definition, if the grid starts its server */
-export function variantsOf(offered: readonly (OfferedModel & { readonly device: string })[], server?: ModelServerRow): ServerVariants {
-  const ofReplicas = server !== undefined && !mayDownload(server) ? HASHED_ORIGIN : undefined;
+export function variantsOf(offered: readonly (OfferedModel & { readonly device: string })[], replicaOrigin?: string): ServerVariants {
   return joinVariants(
     offered.map(({ device, origin, contextSize, sequences = 1, isContextAssumed, weights, replica }) => ({
       contextSizes: isContextAssumed === true ? [] : [contextSize],
       weights: weights === undefined ? [] : [weights],
       hasUnknownContext: isContextAssumed === true,
       upstreams: Number(replica === undefined),
-      servers: [{ device, origin: (replica ? ofReplicas : origin) ?? device, contextSize, sequences }],
+      servers: [{ device, origin: (replica ? replicaOrigin : origin) ?? device, contextSize, sequences }],
     })),
   );
 }

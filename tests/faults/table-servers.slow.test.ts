@@ -37,13 +37,17 @@ async function twoServers(heldFrom = Infinity) {
   return { grid, agent, first, corpgrid, folder, authors, answered };
 }
 
-it('upstreams that differ without a sign give no mixed table, also when rows are added', async () => {
-  const { corpgrid, folder, authors } = await twoServers();
+it('upstreams that differ without a sign give no mixed table, also when rows are added after the first has gone', async () => {
+  const { agent, corpgrid, folder, authors } = await twoServers();
   expect(await corpgrid(...COMMAND)).toMatchObject({ code: 0 });
   expect(await authors()).toEqual({ first: 60 });
   await writeFile(path.join(folder, 'in.csv'), tableOf(120));
   expect(JSON.parse((await corpgrid(...COMMAND, '--same-weights')).stdout)).toMatchObject({ reused: 60, sent: 60 });
   expect(await authors()).toEqual({ first: 120 });
+  await agent.kill();
+  await writeFile(path.join(folder, 'in.csv'), tableOf(121));
+  expect(JSON.parse((await corpgrid(...COMMAND, '--same-weights')).stdout)).toMatchObject({ reused: 0, sent: 121, failed: 0 });
+  expect(await authors()).toEqual({ second: 121 });
 });
 
 it('--all-servers uses each upstream', async () => {

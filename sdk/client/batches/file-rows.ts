@@ -24,13 +24,13 @@ const OMIT = `to omit it, remove it${system === 'browser' ? '' : ' or add --excl
 const DECIDE = `to send it, ${SEND}; ${OMIT}`;
 const SENT_IF_NAMED: ReadonlySet<string> = new Set([REASONS.hidden, REASONS.letterCase, REASONS.link]);
 const DOCUMENT = /\.(txt|md|markdown|rst)$/i;
-const SENTENCE_END = /[\p{L}\d] \p{L}+[.!?](\s|$)|[。！？]/u;
+const SENTENCE_END = /\p{L} \p{L}+[.!?](\s|$)|[。！？]/u;
 /** In a path, these name what a document is about. Any other use of such a word may say what a file holds. */
 const TOPIC =
   /(?<![a-z])((reset(ting)?|forgot(ten)?|chang(e|ing)|lost|expired?)-((your|my|an?|the)-)?password(?!s)|password-(reset|polic|change|expir|rules|requirement|help)|secret-(santa|garden|sauce)|token(?=.*\.md$)|passwords(?=\/.*\.md$))/gi;
 /** What may be a credential: a digit or symbol inside a word, or a word with digits that stands alone or follows one such as “password”. */
 const CODE_WORD =
-  /[a-z][\d!@#$%^&+=]{1,9}[a-z]{2}|^\W{0,9}[a-z]{2,40}!?\d\S{0,40}$|(pass|pwd|code|\bpin\b|token)[^.]{0,60}([a-z]!?\d|\d{6})/im;
+  /[a-z][\d!@#$%^&+=]{1,9}[a-z]{2}|[a-z]{3}\d{4}|^\W{0,9}[a-z]{2,40}!?\d\S{0,40}$|(pass|pwd|token)[^.]{0,60}([a-z]!?\d|\d{6})|(code|\bpin)\b[^.]{0,20}\d{4}/im;
 const ADDRESS = /(?<![\w.+-])[\w.+-]+(:\/\/[^\s?]+|@[\w-]+\.\w+)/g;
 /** As in “Your password is Xk9mP2vLq8”. */
 const STATED_PASSWORD = /password\W{0,4}( is |[:=])\W{0,4}(?=\S{0,30}\d)(?=\S{0,30}[a-z])[^\s/]{8}/i;

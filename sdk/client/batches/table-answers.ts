@@ -17,7 +17,7 @@ type Weights = StoredAnswers['weights'];
 type Origin = Omit<StoredAnswer, 'text'> & { readonly weights: Weights };
 
 const CHANGED = { reason: 'the model or its settings were changed during the run' };
-const MOVED = { reason: 'another server took over during the run, and may have other weights' };
+const MOVED = { reason: 'the answer came from another server than the rest, which may have other weights' };
 
 const runOf = ({ id, metadata }: Batch): string => metadata?.['run'] ?? id;
 
@@ -32,11 +32,12 @@ export class TableAnswers {
   readonly collected = new Set<string>();
   /** Those of this run's newest answer, or else those that the server lists, or else those of the newest earlier answer. */
   weights: Weights;
+  /** The origin of all answers, unless the run may use all servers: that of the newest batch or answer. */
+  server: string | undefined;
   readonly #api: Pick<GridApi, 'openFile'>;
   readonly #plan: TablePlan;
   readonly #requests: Requests;
   readonly #origins = new Map<string, Origin>();
-  /** `origin` is set only if the run was to use one server. */
   #served: (ServerSigns & { readonly id: string; readonly run: string })[] = [];
   /** The answers about which `takeDoubt` has returned a cause. */
   doubted: ReadonlySet<string> = new Set();
@@ -50,9 +51,16 @@ export class TableAnswers {
     this.weights = plan.model.listed_weights;
   }
 
-  /** The requests whose answers came from a server that their batch has left. */
+  /** The requests that only another server has answered. */
   get moved(): Set<string> {
     return new Set([...this.problems].flatMap(([id, problem]) => (problem === MOVED && !this.texts.has(id) ? id : [])));
+  }
+
+  /** Turns the answers of all other servers into problems. */
+  keepServer(origin: string | undefined): void {
+    if (this.#plan.allServers || origin === undefined) return;
+    this.server = origin;
+    this.#drop((id) => differ(origin, this.originOf(id).signs?.origin), MOVED);
   }
 
   originOf(id: string): Omit<StoredAnswer, 'text'> {
@@ -78,10 +86,9 @@ export class TableAnswers {
    * @param only the requests to take from it. Default: all
    */
   async collect(batch: Batch, age: 'earlier' | 'this run', only?: ReadonlySet<string>): Promise<void> {
-    const { model, questions, allServers } = this.#plan;
-    const origin = allServers ? undefined : batch.server?.origin;
-    let hasMoved = false;
+    const { model, questions } = this.#plan;
     const ids: string[] = [];
+    if (this.server === undefined) this.keepServer(batch.server?.origin);
     const truncatedAt = batch.metadata?.['truncated_at'];
     const isUsable = (id: string): boolean => this.accepts(id, { truncatedAt }) && (only?.has(id) ?? true);
     let latest = age === 'this run' ? this.#newestAt : this.weights === undefined ? 0 : Infinity;
@@ -92,36 +99,39 @@ export class TableAnswers {
       const [, question] = this.#requests.get(id) ?? [];
       if (question === undefined || this.texts.has(id) || !isUsable(id)) continue;
       const isOther = (response?.model_fingerprint ?? model.fingerprint) !== model.fingerprint;
-      const isMoved = differ(origin, response?.model_server?.origin);
-      hasMoved ||= isMoved;
-      const answer = isOther ? CHANGED : isMoved ? MOVED : checkedAnswer(response, question, questions);
+      const answer = isOther ? CHANGED : checkedAnswer(response, question, questions);
       if (typeof answer !== 'string') {
         this.problems.set(id, answer);
         continue;
       }
       const { model_weights: weights, model_server: server, answered_at: at = 0 } = (!model.weights_identified && response) || {};
-      this.#add(id, answer, { weights, truncatedAt, signs: server && lastingSigns(server) });
+      if (!this.#add(id, answer, { weights, truncatedAt, signs: server && lastingSigns(server) })) continue;
       if (weights !== undefined && at >= latest) {
         this.weights = weights;
         latest = at;
       }
       if (age === 'this run') this.#newestAt = latest;
-      if (server !== undefined) this.#served.push({ ...server, origin, id, run: runOf(batch) });
+      if (server !== undefined) this.#served.push({ ...server, id, run: runOf(batch) });
     }
     for await (const line of linesOfFile<ResponseLine>(this.#api, batch.error_file_id)) {
       ids.push(line.custom_id);
       if (isUsable(line.custom_id)) this.problems.set(line.custom_id, failureOf(line));
     }
-    const isWhole = !hasMoved && ids.every((id) => this.accepts(id, { truncatedAt }));
+    const isWhole = ids.every((id) => this.accepts(id, { truncatedAt }) && this.problems.get(id) !== MOVED);
     if (hasEnded(batch) && batch.status !== 'failed' && isWhole) this.collected.add(batch.id);
   }
 
   /** Turns the answers of other weights than the newest into problems. */
   dropOtherWeights(): void {
-    const others = [...this.texts.keys()].filter((id) => differ(this.weights, this.#origins.get(id)?.weights));
+    this.#drop((id) => differ(this.weights, this.#origins.get(id)?.weights), CHANGED);
+  }
+
+  #drop(isOther: (id: string) => boolean, problem: Problem): void {
+    const others = [...this.texts.keys()].filter(isOther);
+    this.#served = this.#served.filter(({ id }) => !isOther(id));
     for (const id of others) {
       this.texts.delete(id);
-      this.problems.set(id, CHANGED);
+      this.problems.set(id, problem);
     }
     if (others.length > 0) this.collected.clear();
   }
@@ -141,9 +151,16 @@ export class TableAnswers {
     return doubt;
   }
 
-  #add(id: string, text: string, origin: Origin): void {
+  /** Returns false for an answer of another server. */
+  #add(id: string, text: string, origin: Origin): boolean {
+    if (!this.#plan.allServers) this.server ??= origin.signs?.origin;
+    if (differ(this.server, origin.signs?.origin)) {
+      this.problems.set(id, MOVED);
+      return false;
+    }
     this.texts.set(id, text);
     this.#origins.set(id, origin);
+    return true;
   }
 }
 

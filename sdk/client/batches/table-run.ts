@@ -104,10 +104,10 @@ export class TableRun {
 
   /** Asks if the table may have mixed weights, or else about this number of an earlier run's answers. */
   async #keepsAnswers(earlier: number): Promise<boolean> {
-    const { model, mixedWeights, allServers, isOffline } = this.#plan;
+    const { model, mixedWeights, isOffline } = this.#plan;
     const doubt = this.#answers.takeDoubt(this.batches);
     if (doubt !== undefined && !mixedWeights) {
-      const { cause: sign, condition } = await explain(this.#host, doubt, allServers);
+      const { cause: sign, condition } = await explain(this.#host, doubt);
       const cause = `Some answers of ${model.id} may have other weights or settings than the rest: ${sign}`;
       return this.#host.keepsAnswers({ cause, condition, answers: counted(this.#answers.texts.size, 'answer'), option: '--mixed-weights' });
     }
@@ -170,6 +170,7 @@ export class TableRun {
       return this.batches.every(hasEnded);
     };
     await follow(poll, (isOver) => isOver);
+    this.#answers.keepServer(this.#newestServer);
     for (const batch of this.batches) await retried(this.#host, () => this.#answers.collect(batch, 'this run', this.#joined.get(batch.id)));
     const { moved } = this.#answers;
     if (moved.size > 0 && this.batches.every(({ status }) => status === 'completed')) {
@@ -181,6 +182,10 @@ export class TableRun {
     if (await this.#keepsAnswers(0)) return;
     await this.#askAgain();
     await this.finish();
+  }
+
+  get #newestServer(): string | undefined {
+    return this.batches.findLast(({ server }) => server)?.server?.origin;
   }
 
   /** The answers of this run's rows. */
@@ -317,9 +322,7 @@ export class TableRun {
   async #submit(lines: string[]): Promise<Batch> {
     const { api } = this.#host;
     const { questions, metadata, allServers } = this.#plan;
-    const [kept = ''] = this.#answers.texts.keys();
-    const origin = this.batches.findLast(({ server }) => server)?.server?.origin ?? this.#answers.originOf(kept).signs?.origin;
-    const server = !allServers && { one_server: origin ?? 'any' };
+    const server = !allServers && { one_server: this.#newestServer ?? this.#answers.server ?? 'any' };
     const form = new FormData();
     form.set('purpose', 'batch');
     form.set('file', new Blob(lines), 'requests.jsonl');

@@ -17,7 +17,7 @@ const SIGNS: Readonly<Record<SharedSign, readonly [label: string, isHash?: true]
 
 /** Why the weights of two answers may differ. */
 export interface Doubt {
-  readonly code: 'restart' | 'origin' | 'source' | SharedSign;
+  readonly code: 'restart' | 'source' | SharedSign;
   readonly sides: readonly WeightSigns[];
 }
 
@@ -45,31 +45,22 @@ export function restartIn(signs: readonly ServerSigns[]): Doubt | undefined {
     const later = own.find(({ local, stopped_at: stoppedAt }) => local !== own[0]?.local || stoppedAt > firstAt);
     if (later) return { code: 'restart', sides: [later] };
   }
-  const origins = new Map(signs.flatMap((each) => (each.origin === undefined ? [] : [[each.origin, each] as const])));
-  return origins.size > 1 ? { code: 'origin', sides: [...origins.values()] } : undefined;
+  return undefined;
 }
 
-export async function explain(
-  { api }: TableHost,
-  { code, sides }: Doubt,
-  allServers: boolean,
-): Promise<Pick<KeepChoice, 'cause' | 'condition'>> {
+export async function explain({ api }: TableHost, { code, sides }: Doubt): Promise<Pick<KeepChoice, 'cause' | 'condition'>> {
   const names = await Promise.all(sides.map(async ({ device }) => (await api.device(device).catch(() => null))?.name ?? device));
   if (code === 'restart') return { cause: `the server on ${names[0]} restarted during the run` };
-  if (code === 'origin') return { cause: `the servers on ${names.join(' and ')} have each answered a part of the run` };
   if (code === 'source' || sides[0]?.device === sides[1]?.device)
     return {
       cause: `the server on ${names[0]} has ${code === 'source' ? 'loaded other files' : `changed its ${SIGNS[code][0]}`}`,
       condition: 'this does not happen within each run, as it may with a hosted API or a load balancer',
     };
   const [label, isHash] = SIGNS[code];
-  const cause = isHash
-    ? `the servers on ${names.join(' and ')} differ in the ${label}`
-    : sides.map((side, at) => `${names[at]} has the ${label} "${side[code]}"`).join(', and ');
-  // A new run then uses only one of them.
-  if (!allServers && sides[0]?.origin !== sides[1]?.origin) return { cause };
   return {
-    cause,
+    cause: isHash
+      ? `the servers on ${names.join(' and ')} differ in the ${label}`
+      : sides.map((side, at) => `${names[at]} has the ${label} "${side[code]}"`).join(', and '),
     condition:
       code === 'contents'
         ? 'you first give both machines the same files and unload the model, or stop one'

@@ -150,6 +150,8 @@ export class LineRunner {
       await running.pause(pause);
       if (!tries.givesWay) continue;
       this.#retried.delete(tries);
+      // A probation ends only when each of the first positions has a result.
+      if (running.guard.isOnProbation) this.#startedLines = position;
       lanes.postpone([...lines.splice(1), ...lines.splice(0)]);
       return;
     }
@@ -180,11 +182,13 @@ export class LineRunner {
       const pause = tries.pauseAfter(answer, running.models.has(model) || isAwaited, () => host.random());
       this.#retried[pause === null ? 'delete' : 'add'](tries);
       const { status, body, headers, device, signs } = answer;
-      if (status >= 500) this.#oneServer.failed(choice?.origin);
+      this.#oneServer.refused(choice?.origin, answer);
       if (choice?.devices?.length === 0) tries.reason = 'the server that has answered so far is offline';
       if (pause !== null) return pause;
       const servers = (after ?? before)?.variants?.servers ?? [];
-      const origin = [...(before?.variants?.servers ?? []), ...servers].find((one) => one.device === device)?.origin ?? device;
+      const listed = [...(before?.variants?.servers ?? []), ...servers].find((one) => one.device === device);
+      // A replica that has just started may be in neither list.
+      const origin = listed?.origin ?? choice?.origin ?? before?.replicaOrigin ?? device;
       if (signs !== undefined && origin !== undefined) this.#oneServer.answered(origin, servers);
       const { seenAt, stoppedAt, ...instance } = signs?.instance ?? {};
       lanes.answered(outputTokensOf(body));

@@ -2,10 +2,13 @@ import type { ModelServer } from '#actors/model-pool/model-pool.protocol.ts';
 import { HASHED_ORIGIN } from '#contract/agent/upstream-report.ts';
 import type { Host } from '#runtime/actor/host.ts';
 
+import type { LineResponse } from './batch-tries.ts';
 import type { RunningBatch } from './running-batch.ts';
 
 /** Long enough for an agent to reconnect. */
 const MAX_PATIENCE_MS = 60_000;
+/** With the server of a table's earlier answers. A failing one must be left before the lines have used up their tries. */
+const MIN_PATIENCE_MS = { offline: 15_000, failing: 2_000 };
 
 /** Where one try of a line may run. Without `devices`, anywhere. */
 export interface ServerChoice {
@@ -16,53 +19,65 @@ export interface ServerChoice {
 /**
  * Keeps a batch with `one_server` in its metadata on servers of one origin, because those of another may have other weights.
  *
- *   the origin in the metadata, or the best ──it fails for as long as the batch has run, at most a minute──▶ the next origin
+ *   the named origin, or the best ──it fails for as long as the batch has run, at most a minute──▶ the next ──none left──▶ any that answers
  *
- * The batch's `server` names the origin of its newest answer. A client repeats the lines that another one has answered.
+ * The batch's `server` names the last origin that it has used. A client repeats the lines that another one has answered.
  */
 export class OneServer {
   readonly #running: RunningBatch;
   readonly #clock: Host['clock'];
+  readonly #named: string | undefined;
+  /** The origins that the batch has left since its last answer. */
+  readonly #left = new Set<string>();
   #origin: string | undefined;
   #failingSince: number | undefined;
 
   constructor(running: RunningBatch, clock: Host['clock']) {
     this.#running = running;
     this.#clock = clock;
-    this.#origin = running.batch.server?.origin ?? running.batch.metadata?.['one_server'];
+    this.#named = running.batch.metadata?.['one_server'];
+    this.#origin = running.batch.server?.origin ?? (this.#named === 'any' ? undefined : this.#named);
   }
 
-  /** Undefined if the batch may use any server, or a model server has yet to start. @param servers the best first */
+  /** Undefined if any server may answer, also one that has yet to start. @param servers the best first */
   choose(servers: readonly ModelServer[]): ServerChoice | undefined {
-    if (this.#origin === undefined || servers.length === 0) return undefined;
-    const origins = [...new Set(servers.map(({ origin }) => origin))];
-    const at = origins.indexOf(this.#origin);
-    if (at < 0) this.failed(this.#origin);
-    if (this.#isGivenUp) {
-      this.#origin = origins[(at + 1) % origins.length] ?? this.#origin;
+    if (this.#named === undefined) return undefined;
+    const isOffline = !servers.some(({ origin }) => origin === this.#origin);
+    if (isOffline) this.#failingSince ??= this.#clock.wall();
+    if (this.#origin === undefined || this.#isGivenUp(isOffline)) {
+      if (this.#origin !== undefined) this.#left.add(this.#origin);
+      this.#origin = servers.find(({ origin }) => !this.#left.has(origin))?.origin;
       this.#failingSince = undefined;
     }
-    const devices = servers.flatMap(({ origin, device }) => (origin === this.#origin ? device : []));
+    const origin = this.#origin;
+    if (origin === undefined || servers.length === 0) return undefined;
+    const devices = servers.flatMap((server) => (server.origin === origin ? server.device : []));
     // Without a list, the pool may start further replicas.
-    return { origin: this.#origin, devices: this.#origin === HASHED_ORIGIN && devices.length === servers.length ? undefined : devices };
+    return { origin, devices: origin === HASHED_ORIGIN && devices.length === servers.length ? undefined : devices };
   }
 
-  failed(origin: string | undefined): void {
-    if (origin === this.#origin) this.#failingSince ??= this.#clock.wall();
+  /** A busy server is left only if that repeats no answers. */
+  refused(origin: string | undefined, { status, limitedMs }: LineResponse): void {
+    const isBusy = status === 429 && limitedMs === undefined && this.#running.batch.server === undefined && origin !== this.#named;
+    if (origin === this.#origin && (status >= 500 || isBusy)) this.#failingSince ??= this.#clock.wall();
   }
 
   answered(origin: string, servers: readonly ModelServer[]): void {
     const { batch } = this.#running;
-    if (this.#origin === undefined) return;
-    if (batch.server === undefined) this.#origin = origin;
-    if (origin === this.#origin) this.#failingSince = undefined;
+    if (this.#named === undefined) return;
+    // A model server that was unloaded may start on another machine.
+    if (batch.server === undefined || !servers.some((other) => other.origin === this.#origin)) this.#origin = origin;
+    if (origin !== this.#origin) return;
+    this.#failingSince = undefined;
+    this.#left.clear();
     this.#running.batch = { ...batch, server: { origin, unused: servers.filter((other) => other.origin !== origin).length } };
   }
 
-  get #isGivenUp(): boolean {
+  #isGivenUp(isOffline: boolean): boolean {
     const { server, in_progress_at: startedAt } = this.#running.batch;
     if (this.#failingSince === undefined) return false;
-    const investedMs = server !== undefined && server.origin === this.#origin ? this.#failingSince - 1_000 * (startedAt ?? 0) : 0;
-    return this.#clock.wall() - this.#failingSince >= Math.min(investedMs, MAX_PATIENCE_MS);
+    const workedMs = server?.origin === this.#origin ? this.#failingSince - 1_000 * (startedAt ?? 0) : 0;
+    const leastMs = this.#origin === this.#named ? MIN_PATIENCE_MS[isOffline ? 'offline' : 'failing'] : 0;
+    return this.#clock.wall() - this.#failingSince >= Math.max(leastMs, Math.min(workedMs, MAX_PATIENCE_MS));
   }
 }

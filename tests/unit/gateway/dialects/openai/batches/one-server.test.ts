@@ -28,12 +28,30 @@ it('uses all servers whose weights are hashed, or that share an address', () => 
   expect(scene().one.choose([server('c', 'api'), A, server('d', 'api')])?.devices).toEqual(['c', 'd']);
 });
 
-it('leaves a server at once if it fails before its first answer', () => {
-  const { one } = scene();
-  one.failed(one.choose([A, B])?.origin);
+it.each([503, 429])('leaves a server at once after a %d before its first answer, and then takes any that answers', (status) => {
+  const { running, one } = scene();
+  const refusal = { status, body: {} };
+  one.refused(one.choose([A, B])?.origin, refusal);
   expect(one.choose([A, B])?.devices).toEqual(['b']);
-  one.failed('a');
+  one.refused('a', refusal);
   expect(one.choose([A, B])?.devices).toEqual(['b']);
+  one.refused('b', refusal);
+  expect(one.choose([A, B])).toBeUndefined();
+  one.answered('b', [A, B]);
+  one.answered('a', [A, B]);
+  expect([one.choose([A, B])?.devices, running.batch.server?.origin]).toEqual([['b'], 'b']);
+});
+
+it('does not leave the server of earlier answers for one error, a busy spell or a reconnection', async () => {
+  const { host, one } = scene({ metadata: { one_server: 'a' } });
+  one.refused('a', { status: 429, body: {} });
+  await host.advance(600_000);
+  one.refused('a', { status: 503, body: {} });
+  expect(one.choose([A, B])?.devices).toEqual(['a']);
+  await host.advance(14_000);
+  expect(one.choose([B])?.devices).toEqual([]);
+  await host.advance(1_000);
+  expect(one.choose([B])?.devices).toEqual(['b']);
 });
 
 it.each([
