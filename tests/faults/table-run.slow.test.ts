@@ -25,6 +25,7 @@ async function hasLostInput({ client }: Awaited<ReturnType<typeof startTestGrid>
 }
 
 it('every row gets exactly one answer, although the client, a machine and the coordinator are stopped during the run', async () => {
+  const command = [...COMMAND, '--all-servers'];
   const upstream = await echoUpstream((prompt) => Number(/^row (\d+)$/.exec(prompt)?.[1]) >= 70);
   const grid = await startTestGrid();
   const [victim] = await Promise.all(['a', 'b'].map((name) => grid.startAgent(name, { more: ['--upstream', upstream.url] })));
@@ -32,18 +33,18 @@ it('every row gets exactly one answer, although the client, a machine and the co
   const { folder, corpgrid } = await userFolder(grid, { 'in.csv': `id;Text\r\n${ROWS.join('\r\n')}\r\n` });
   const batches = async () => (await grid.client.batches(10)).data;
   const start = (...more: string[]) =>
-    spawn(process.execPath, [CORPGRID, ...COMMAND, ...more], {
+    spawn(process.execPath, [CORPGRID, ...command, ...more], {
       cwd: folder,
       env: { ...process.env, CORPGRID_CREDENTIALS: 'none', CORPGRID_URL: grid.url, CORPGRID_KEY: grid.adminKey },
     });
 
-  const interrupted = start('--all-servers');
+  const interrupted = start();
   await waitUntil('requests are in flight', () => upstream.held.length > 0);
   interrupted.kill('SIGINT');
   const [stderr, [code]] = await Promise.all([text(interrupted.stderr), once(interrupted, 'exit')]);
   expect([code, stderr]).toEqual([130, expect.stringContaining('repeat this command with --same-weights to')]);
 
-  const following = start('--same-weights', '--all-servers');
+  const following = start('--same-weights');
   const exit = once(following, 'exit');
   let printed = '';
   following.stderr.on('data', (chunk: Buffer) => void (printed += chunk.toString()));
@@ -60,24 +61,24 @@ it('every row gets exactly one answer, although the client, a machine and the co
 
   // A trial keeps the other answers, and an empty row fails the command.
   await chmod(path.join(folder, 'out.csv'), 0o600);
-  expect(await corpgrid(...COMMAND, '--limit', '2', '--same-weights')).toMatchObject({ code: 0 });
+  expect(await corpgrid(...command, '--limit', '2', '--same-weights')).toMatchObject({ code: 0 });
   for (const name of ['out.csv', 'out.csv.answers']) expect((await stat(path.join(folder, name))).mode & 0o777).toBe(0o600);
   expect(await readFile(path.join(folder, 'replaced-table/out.csv'), 'utf8')).toContain('\n119;');
   await appendFile(path.join(folder, 'in.csv'), '120;new\r\n121;\r\n');
-  const again = await corpgrid(...COMMAND, '--json', '--same-weights');
+  const again = await corpgrid(...command, '--json', '--same-weights');
   expect(again).toMatchObject({ code: 1, stderr: expect.stringMatching(/line 123: there is no text[^]*repeat this command\n/) });
   expect(JSON.parse(again.stdout)).toMatchObject({ rows: 122, reused: 120, sent: 1, failed: 1 });
-  for (const name of ['in.csv', './in.csv']) expect(await corpgrid(...COMMAND, '--table', name)).toMatchObject({ code: 2 });
+  for (const name of ['in.csv', './in.csv']) expect(await corpgrid(...command, '--table', name)).toMatchObject({ code: 2 });
 
   // A corrected table moves aside.
   await appendFile(path.join(folder, 'out.csv'), 'my note\r\n');
-  const { edited, ...counts } = JSON.parse((await corpgrid(...COMMAND, '--json', '--same-weights')).stdout);
+  const { edited, ...counts } = JSON.parse((await corpgrid(...command, '--json', '--same-weights')).stdout);
   expect(counts).toMatchObject({ reused: 121, sent: 0 });
   expect(await readFile(path.join(edited.folder, 'out.csv'), 'utf8')).toContain('my note');
   expect((await readdir(folder)).filter((name) => name.startsWith('replaced'))).toEqual(['replaced-table', 'replaced-table-2']);
 
   await grid.client.configureModel('echo', { system: 'Be brief.' });
-  expect(JSON.parse((await corpgrid(...COMMAND, '--limit', '2', '--json')).stdout)).toMatchObject({ reused: 0, sent: 2 });
+  expect(JSON.parse((await corpgrid(...command, '--limit', '2', '--json')).stdout)).toMatchObject({ reused: 0, sent: 2 });
 });
 
 it('a table keeps what is private or excluded, and another question does not cost the first', async () => {

@@ -60,11 +60,12 @@ it('--all-servers uses each upstream', async () => {
   expect(Object.values(await authors()).reduce((sum, rows) => sum + rows)).toBe(60);
 });
 
-it.each(['machine', 'server'])('another upstream answers all rows if the first %s is killed', async (victim) => {
-  const { agent, first, corpgrid, authors, answered } = await twoServers(20);
+it.each(['machine', 'server'])('another upstream answers all rows if the first %s and the coordinator are killed', async (victim) => {
+  const { grid, agent, first, corpgrid, authors, answered } = await twoServers(20);
   const run = corpgrid(...COMMAND);
   await answered(20);
-  await (victim === 'machine' ? agent.kill() : first.close());
+  await Promise.all([victim === 'machine' ? agent.kill() : first.close(), grid.coordinator.kill()]);
+  await grid.restartCoordinator();
   expect(await run).toMatchObject({ code: 0 });
   expect(await authors()).toEqual({ second: 60 });
   expect(JSON.parse((await corpgrid(...COMMAND, '--same-weights')).stdout)).toMatchObject({ reused: 60, sent: 0 });

@@ -44,6 +44,7 @@ export function progressMeter(now: () => number = Date.now): (batches: readonly 
     if (now() - last.at >= Math.max(QUIET_MS.unexplained, leftMs)) return `${line}; \`corpgrid models\` shows whether the model is ready`;
     const time = leftMs === 0 ? '' : `, about ${roughDuration(Math.ceil(leftMs / 1_000))} left`;
     const unused = batches.at(-1)?.server?.unused ?? 0;
-    return line + time + (unused === 0 ? '' : `; ${ALL_SERVERS} adds ${counted(unused, 'server')} whose weights the grid cannot compare`);
+    const others = `; to add ${counted(unused, 'server')} whose weights the grid cannot compare, cancel the batch and give ${ALL_SERVERS}`;
+    return line + time + (unused === 0 ? '' : others);
   };
 }

@@ -160,8 +160,25 @@ export class TableRun {
   }
 
   /** Waits for the batches, and collects their answers and failures. @throws what `keepsAnswers` throws */
-  async finish(remark = ''): Promise<void> {
+  async finish(): Promise<void> {
     if (this.batches.length === 0) return;
+    await this.#wait('');
+    this.#answers.keepServer(this.#newestServer);
+    await this.#collect();
+    const { moved } = this.#answers;
+    if (moved.size > 0 && this.batches.every(({ status }) => status === 'completed')) {
+      await this.#send(moved);
+      await this.#wait(`; ${counted(moved.size, 'request')} repeated, because another server has taken over`);
+      await this.#collect();
+    }
+    this.#answers.dropOtherWeights();
+    this.counts.reused = this.#reused.filter((id) => this.#answers.texts.has(id) && !moved.has(id)).length;
+    if (await this.#keepsAnswers(0)) return;
+    await this.#askAgain();
+    await this.finish();
+  }
+
+  async #wait(remark: string): Promise<void> {
     const { api, follow, onProgress } = this.#host;
     const describe = progressMeter();
     const poll = async (): Promise<boolean> => {
@@ -170,18 +187,10 @@ export class TableRun {
       return this.batches.every(hasEnded);
     };
     await follow(poll, (isOver) => isOver);
-    this.#answers.keepServer(this.#newestServer);
+  }
+
+  async #collect(): Promise<void> {
     for (const batch of this.batches) await retried(this.#host, () => this.#answers.collect(batch, 'this run', this.#joined.get(batch.id)));
-    const { moved } = this.#answers;
-    if (moved.size > 0 && this.batches.every(({ status }) => status === 'completed')) {
-      await this.#send(moved);
-      return this.finish(`; ${counted(moved.size, 'request')} repeated, because another server has taken over`);
-    }
-    this.#answers.dropOtherWeights();
-    this.counts.reused = this.#reused.filter((id) => this.#answers.texts.has(id)).length;
-    if (await this.#keepsAnswers(0)) return;
-    await this.#askAgain();
-    await this.finish();
   }
 
   get #newestServer(): string | undefined {

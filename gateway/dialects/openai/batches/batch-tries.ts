@@ -28,6 +28,8 @@ export class LineTries {
   #busy = 0;
   /** The message of the latest refusal. */
   reason: string | undefined;
+  /** No server got the latest try. */
+  wasUnreachable = false;
 
   get givesWay(): boolean {
     return this.#busy >= MAX_BUSY_TRIES;
@@ -44,6 +46,7 @@ export class LineTries {
     this.reason = message?.replaceAll(/\s+/g, ' ').slice(0, 300);
     // Jitter spreads the retries of lines that were refused together.
     if (limitedMs !== undefined) return Math.min(MAX_RATE_LIMIT_WAIT_MS, limitedMs * (1 + random()));
+    this.wasUnreachable = code === 'unreachable';
     if (code === 'rate_limit_exceeded') this.#busy += 1;
     const isUnavailable = status === 404 ? mayCome : UNAVAILABLE_CODES.has(code);
     if (isUnavailable) return backoffMs(++this.#unavailable, UNAVAILABLE_BACKOFF);

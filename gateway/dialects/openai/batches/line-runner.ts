@@ -182,7 +182,7 @@ export class LineRunner {
       const pause = tries.pauseAfter(answer, running.models.has(model) || isAwaited, () => host.random());
       this.#retried[pause === null ? 'delete' : 'add'](tries);
       const { status, body, headers, device, signs } = answer;
-      this.#oneServer.refused(choice?.origin, answer);
+      this.#oneServer.refused(choice?.origin, answer, tries.wasUnreachable ? undefined : line);
       if (choice?.devices?.length === 0) tries.reason = 'the server that has answered so far is offline';
       if (pause !== null) return pause;
       const servers = (after ?? before)?.variants?.servers ?? [];

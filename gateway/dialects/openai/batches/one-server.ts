@@ -9,6 +9,8 @@ import type { RunningBatch } from './running-batch.ts';
 const MAX_PATIENCE_MS = 60_000;
 /** With the server of a table's earlier answers. A failing one must be left before the lines have used up their tries. */
 const MIN_PATIENCE_MS = { offline: 15_000, failing: 2_000 };
+/** Fewer lines may fail for reasons of their own. */
+const MIN_FAILING_LINES = 3;
 
 /** Where one try of a line may run. Without `devices`, anywhere. */
 export interface ServerChoice {
@@ -29,6 +31,7 @@ export class OneServer {
   readonly #named: string | undefined;
   /** The origins that the batch has left since its last answer. */
   readonly #left = new Set<string>();
+  readonly #failingLines = new Set<number>();
   #origin: string | undefined;
   #failingSince: number | undefined;
 
@@ -56,10 +59,12 @@ export class OneServer {
     return { origin, devices: origin === HASHED_ORIGIN && devices.length === servers.length ? undefined : devices };
   }
 
-  /** A busy server is left only if that repeats no answers. */
-  refused(origin: string | undefined, { status, limitedMs }: LineResponse): void {
-    const isBusy = status === 429 && limitedMs === undefined && this.#running.batch.server === undefined && origin !== this.#named;
-    if (origin === this.#origin && (status >= 500 || isBusy)) this.#failingSince ??= this.#clock.wall();
+  /** A server that is busy, or fails only a few lines, is left only if that repeats no answers. @param line unless it was unreachable */
+  refused(origin: string | undefined, { status, limitedMs }: LineResponse, line?: number): void {
+    if (origin !== this.#origin || (status < 500 && (status !== 429 || limitedMs !== undefined))) return;
+    const hasAnswers = origin === this.#named || origin === this.#running.batch.server?.origin;
+    const hasFailed = status >= 500 && (line === undefined || this.#failingLines.add(line).size >= MIN_FAILING_LINES);
+    if (hasFailed || !hasAnswers) this.#failingSince ??= this.#clock.wall();
   }
 
   answered(origin: string, servers: readonly ModelServer[]): void {
@@ -69,6 +74,7 @@ export class OneServer {
     if (batch.server === undefined || !servers.some((other) => other.origin === this.#origin)) this.#origin = origin;
     if (origin !== this.#origin) return;
     this.#failingSince = undefined;
+    this.#failingLines.clear();
     this.#left.clear();
     this.#running.batch = { ...batch, server: { origin, unused: servers.filter((other) => other.origin !== origin).length } };
   }

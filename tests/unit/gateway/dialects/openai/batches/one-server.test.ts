@@ -42,9 +42,10 @@ it.each([503, 429])('leaves a server at once after a %d before its first answer,
   expect([one.choose([A, B])?.devices, running.batch.server?.origin]).toEqual([['b'], 'b']);
 });
 
-it('does not leave the server of earlier answers for one error, a busy spell or a reconnection', async () => {
+it('does not leave the server of earlier answers for two failing lines, a busy spell or a reconnection', async () => {
   const { host, one } = scene({ metadata: { one_server: 'a' } });
   one.refused('a', { status: 429, body: {} });
+  for (const line of [1, 2, 1, 2]) one.refused('a', { status: 503, body: {} }, line);
   await host.advance(600_000);
   one.refused('a', { status: 503, body: {} });
   expect(one.choose([A, B])?.devices).toEqual(['a']);

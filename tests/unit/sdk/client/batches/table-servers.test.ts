@@ -1,0 +1,43 @@
+import { expect, it } from 'vitest';
+
+import { fakeGrid, said } from '#tests/support/fake-batch-grid.ts';
+
+const FILES = { 't.csv': 'text\nx\ny\nz\n' };
+
+/** The servers answer the requests in this order, each with its name. A batch ends on the server of its last request. */
+function gridOf(servers: string) {
+  const grid = Object.assign(fakeGrid(), { isIdentified: false });
+  const current = (): string => servers[grid.sent.length - 1];
+  grid.reply = () => {
+    grid.server.signs = { model_server: { device: current(), origin: current(), local: '', seen_at: 1, stopped_at: 0 } };
+    return said(current());
+  };
+  const { batch } = grid.api;
+  grid.api.batch = async (id) => {
+    const ended = await batch(id);
+    return (grid.batches[Number(id)] = { server: { origin: current(), unused: 1 }, ...ended });
+  };
+  return grid;
+}
+
+it('repeats the rows of a server that the batch has left, on its successor', async () => {
+  const grid = gridOf('aabbb');
+  expect((await grid.run(FILES)).text).toBe('text,answer,error\nx,b,\ny,b,\nz,b,\n');
+  expect(grid.batches.map(({ metadata }) => metadata?.['one_server'])).toEqual(['any', 'b']);
+});
+
+it('fails the remaining rows after a second change, and the next run completes the table', async () => {
+  const grid = gridOf('aabbab');
+  const first = await grid.run(FILES);
+  expect(first.failures).toEqual([{ where: 'line 3', reason: expect.stringContaining('another server') }]);
+  expect((await grid.run(FILES, { sameWeights: true }, 'csv', first.stored)).text).toBe('text,answer,error\nx,b,\ny,b,\nz,b,\n');
+});
+
+it('keeps the answers of all servers only with --all-servers', async () => {
+  const grid = gridOf('aabbb');
+  const { text, stored } = await grid.run(FILES, { allServers: true });
+  expect([text, grid.batches[0].metadata?.['one_server']]).toEqual(['text,answer,error\nx,a,\ny,a,\nz,b,\n', undefined]);
+  const later = await grid.plan(FILES, { sameWeights: true }, undefined, stored);
+  await later.start();
+  expect(later.counts).toEqual({ reused: 1, sent: 2 });
+});
