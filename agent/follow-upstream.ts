@@ -122,7 +122,13 @@ export async function followUpstream(
     // A server that only answers late may be busy with the grid's requests.
     const isUnreached = error instanceof ServedError && error.cause instanceof TypeError;
     unreached = isUnreached ? unreached + 1 : 0;
-    if (unreached >= MAX_UNREACHED) stopped.abort();
+    if (unreached < MAX_UNREACHED) return;
+    const own = [...known.values()].filter(hasValidName);
+    const others = offers.all.filter((offer) => !own.includes(offer));
+    // Another upstream of this agent takes over the models that it also lists.
+    const remaining = own.filter(({ file }) => !others.some((other) => other.file.sha256 === file.sha256));
+    if (remaining.length < own.length) offers.set(url, remaining);
+    stopped.abort();
   }
 
   function readLater(): void {

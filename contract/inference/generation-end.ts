@@ -75,6 +75,8 @@ export const ServerSigns = z.strictObject({
     .strictObject({
       /** Comparable on one machine: the `system_fingerprint` and the `model` of its answer, and whether its files have a stamp. */
       local: z.string().max(300),
+      /** Comparable on one machine: a hash of an upstream's URL. */
+      address: z.string().max(100).optional(),
       ...FileStamp.shape,
       /** Comparable between machines: the server's program, the hashes of its chat template and of a prompt, and its own sampling. */
       kind: z.string().max(100).optional(),

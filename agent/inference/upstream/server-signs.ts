@@ -6,6 +6,7 @@ import { sha256Hex } from '#runtime/identity/digest.ts';
 import { type AnswerNames, type HttpClient, ServedError } from '../http-engine/http-client.ts';
 import type { PingedServer } from '../http-engine/long-silence.ts';
 import type { WatchedWork } from '../http-engine/stall-watch.ts';
+import { shortHash } from './server-settings.ts';
 import { appliedAdapters, type ShownWeights, shownWeights } from './upstream-models.ts';
 import type { UpstreamTraits } from './upstream-traits.ts';
 
@@ -153,9 +154,9 @@ export async function withSigns<Work extends WatchedWork & { readonly onProgress
   // The answer may come from either folder.
   const loaded = paths && [...new Set([...(before.paths ?? []), ...paths])].join();
   const path = kind === 'other' && PATH.test(model) ? model : loaded;
-  const address = server.url === undefined ? '' : ` ${sha256Hex(Buffer.from(server.url)).slice(0, 8)}`;
   const instance = {
-    local: `${fingerprint.slice(0, 80)} ${model.slice(-100)}${stamp?.source ? ' stamped' : ''}${address}`,
+    local: `${fingerprint.slice(0, 80)} ${model.slice(-100)}${stamp?.source ? ' stamped' : ''}`,
+    address: shortHash(server.url),
     source: stamp?.source ?? (path && sha256Hex(Buffer.from(path)).slice(0, 32)),
     contents: stamp?.contents,
     kind,

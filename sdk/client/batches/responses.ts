@@ -26,8 +26,9 @@ export interface WeightSigns extends Partial<Readonly<Record<SharedSign, string 
   readonly device: string;
   /** Servers of different origins may have different weights without any sign. */
   readonly origin?: string | undefined;
-  /** Comparable only on one device. */
+  /** These two are comparable only on one device. */
   readonly source?: string | undefined;
+  readonly address?: string | undefined;
 }
 
 export type SharedSign = 'kind' | 'file' | 'model' | 'fingerprint' | 'contents' | 'template' | 'prompt' | 'sampling';

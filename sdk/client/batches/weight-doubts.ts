@@ -17,7 +17,7 @@ const SIGNS: Readonly<Record<SharedSign, readonly [label: string, isHash?: true]
 
 /** Why the weights of two answers may differ. */
 export interface Doubt {
-  readonly code: 'restart' | 'source' | SharedSign;
+  readonly code: 'restart' | 'address' | 'source' | SharedSign;
   readonly sides: readonly WeightSigns[];
 }
 
@@ -26,8 +26,9 @@ export const lastingSigns = ({ local: _local, seen_at: _seenAt, stopped_at: _sto
 
 /** For the answers of any runs. */
 export function differenceIn(signs: readonly WeightSigns[]): Doubt | undefined {
+  const byDevice = [...Map.groupBy(signs, ({ device }) => device).values()];
   const comparisons = [
-    ...Array.from(Map.groupBy(signs, ({ device }) => device).values(), (own) => ['source', own] as const),
+    ...(['address', 'source'] as const).flatMap((code) => byDevice.map((own) => [code, own] as const)),
     ...(Object.keys(SIGNS) as SharedSign[]).map((code) => [code, signs] as const),
   ];
   for (const [code, group] of comparisons) {
@@ -51,6 +52,7 @@ export function restartIn(signs: readonly ServerSigns[]): Doubt | undefined {
 export async function explain({ api }: TableHost, { code, sides }: Doubt): Promise<Pick<KeepChoice, 'cause' | 'condition'>> {
   const names = await Promise.all(sides.map(async ({ device }) => (await api.device(device).catch(() => null))?.name ?? device));
   if (code === 'restart') return { cause: `the server on ${names[0]} restarted during the run` };
+  if (code === 'address') return { cause: `the agent on ${names[0]} has used two upstreams for it` };
   if (code === 'source' || sides[0]?.device === sides[1]?.device)
     return {
       cause: `the server on ${names[0]} has ${code === 'source' ? 'loaded other files' : `changed its ${SIGNS[code][0]}`}`,

@@ -14,6 +14,8 @@ const UNAVAILABLE_BACKOFF = { minMs: 1_000, maxMs: 15_000 };
 const UNAVAILABLE_CODES: ReadonlySet<string | null | undefined> = new Set(['unreachable', 'rate_limit_exceeded', 'database']);
 const Refused = z.object({ error: z.object({ code: z.string().nullable(), message: z.string().optional() }) });
 
+export const errorIn = (body: object): Partial<z.infer<typeof Refused>['error']> => Refused.safeParse(body).data?.error ?? {};
+
 export interface LineResponse {
   readonly status: number;
   readonly body: object;
@@ -28,8 +30,6 @@ export class LineTries {
   #busy = 0;
   /** The message of the latest refusal. */
   reason: string | undefined;
-  /** No server got the latest try. */
-  wasUnreachable = false;
 
   get givesWay(): boolean {
     return this.#busy >= MAX_BUSY_TRIES;
@@ -38,18 +38,16 @@ export class LineTries {
   /**
    * The delay before the next try in milliseconds, or null if this response is final.
    *
-   * @param mayCome whether a missing model may still appear
+   * @param mayCome whether a missing model may still appear, or another server may take over
    */
   pauseAfter({ status, body, limitedMs }: LineResponse, mayCome: boolean, random: () => number): number | null {
     if (status === 200) return null;
-    const { code, message } = Refused.safeParse(body).data?.error ?? {};
+    const { code, message } = errorIn(body);
     this.reason = message?.replaceAll(/\s+/g, ' ').slice(0, 300);
     // Jitter spreads the retries of lines that were refused together.
     if (limitedMs !== undefined) return Math.min(MAX_RATE_LIMIT_WAIT_MS, limitedMs * (1 + random()));
-    this.wasUnreachable = code === 'unreachable';
     if (code === 'rate_limit_exceeded') this.#busy += 1;
-    const isUnavailable = status === 404 ? mayCome : UNAVAILABLE_CODES.has(code);
-    if (isUnavailable) return backoffMs(++this.#unavailable, UNAVAILABLE_BACKOFF);
+    if (mayCome || UNAVAILABLE_CODES.has(code)) return backoffMs(++this.#unavailable, UNAVAILABLE_BACKOFF);
     if ((status !== 429 && status !== 503) || ++this.#failed === MAX_FAILED_TRIES) return null;
     return backoffMs(this.#failed, { minMs: 1_000, maxMs: Infinity });
   }

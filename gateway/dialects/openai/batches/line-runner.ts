@@ -179,10 +179,12 @@ export class LineRunner {
       if (running.stopped) return 0;
       if (answer.status === 200) running.models.add(model);
       const isAwaited = host.clock.now() < running.reconnectDeadline && isInScope(by.models, String(model));
-      const pause = tries.pauseAfter(answer, running.models.has(model) || isAwaited, () => host.random());
+      const awaitsServer = this.#oneServer.refused(choice, line, answer);
+      const pause = tries.pauseAfter(answer, awaitsServer || (answer.status === 404 && (running.models.has(model) || isAwaited)), () =>
+        host.random(),
+      );
       this.#retried[pause === null ? 'delete' : 'add'](tries);
       const { status, body, headers, device, signs } = answer;
-      this.#oneServer.refused(choice?.origin, answer, tries.wasUnreachable ? undefined : line);
       if (choice?.devices?.length === 0) tries.reason = 'the server that has answered so far is offline';
       if (pause !== null) return pause;
       const servers = (after ?? before)?.variants?.servers ?? [];

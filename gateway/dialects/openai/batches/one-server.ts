@@ -2,13 +2,13 @@ import type { ModelServer } from '#actors/model-pool/model-pool.protocol.ts';
 import { HASHED_ORIGIN } from '#contract/agent/upstream-report.ts';
 import type { Host } from '#runtime/actor/host.ts';
 
-import type { LineResponse } from './batch-tries.ts';
+import { errorIn, type LineResponse } from './batch-tries.ts';
 import type { RunningBatch } from './running-batch.ts';
 
 /** Long enough for an agent to reconnect. */
 const MAX_PATIENCE_MS = 60_000;
-/** With the server of a table's earlier answers. A failing one must be left before the lines have used up their tries. */
-const MIN_PATIENCE_MS = { offline: 15_000, failing: 2_000 };
+/** With the server of a table's earlier answers. */
+const MIN_PATIENCE_MS = 15_000;
 /** Fewer lines may fail for reasons of their own. */
 const MIN_FAILING_LINES = 3;
 
@@ -16,6 +16,7 @@ const MIN_FAILING_LINES = 3;
 export interface ServerChoice {
   readonly origin: string;
   readonly devices: readonly string[] | undefined;
+  readonly hasOthers: boolean;
 }
 
 /**
@@ -45,9 +46,8 @@ export class OneServer {
   /** Undefined if any server may answer, also one that has yet to start. @param servers the best first */
   choose(servers: readonly ModelServer[]): ServerChoice | undefined {
     if (this.#named === undefined) return undefined;
-    const isOffline = !servers.some(({ origin }) => origin === this.#origin);
-    if (isOffline) this.#failingSince ??= this.#clock.wall();
-    if (this.#origin === undefined || this.#isGivenUp(isOffline)) {
+    if (!servers.some(({ origin }) => origin === this.#origin)) this.#failingSince ??= this.#clock.wall();
+    if (this.#origin === undefined || this.#isGivenUp) {
       if (this.#origin !== undefined) this.#left.add(this.#origin);
       this.#origin = servers.find(({ origin }) => !this.#left.has(origin))?.origin;
       this.#failingSince = undefined;
@@ -55,16 +55,25 @@ export class OneServer {
     const origin = this.#origin;
     if (origin === undefined || servers.length === 0) return undefined;
     const devices = servers.flatMap((server) => (server.origin === origin ? server.device : []));
+    const hasOthers = devices.length < servers.length;
     // Without a list, the pool may start further replicas.
-    return { origin, devices: origin === HASHED_ORIGIN && devices.length === servers.length ? undefined : devices };
+    return { origin, hasOthers, devices: origin === HASHED_ORIGIN && !hasOthers ? undefined : devices };
   }
 
-  /** A server that is busy, or fails only a few lines, is left only if that repeats no answers. @param line unless it was unreachable */
-  refused(origin: string | undefined, { status, limitedMs }: LineResponse, line?: number): void {
-    if (origin !== this.#origin || (status < 500 && (status !== 429 || limitedMs !== undefined))) return;
+  /**
+   * Returns whether the line should wait for another server. One that is busy, or fails only a few lines, is left only if that repeats no
+   * answers.
+   */
+  refused(choice: ServerChoice | undefined, line: number, { status, body, limitedMs }: LineResponse): boolean {
+    const { code } = errorIn(body);
+    const isFailure = status >= 500 || code === 'unsupported_parameter';
+    if (choice === undefined || !(isFailure || (status === 429 && limitedMs === undefined))) return false;
+    const { origin, hasOthers } = choice;
+    if (origin !== this.#origin) return true;
     const hasAnswers = origin === this.#named || origin === this.#running.batch.server?.origin;
-    const hasFailed = status >= 500 && (line === undefined || this.#failingLines.add(line).size >= MIN_FAILING_LINES);
+    const hasFailed = code === 'unreachable' || (isFailure && this.#failingLines.add(line).size >= MIN_FAILING_LINES);
     if (hasFailed || !hasAnswers) this.#failingSince ??= this.#clock.wall();
+    return hasOthers && this.#failingSince !== undefined;
   }
 
   answered(origin: string, servers: readonly ModelServer[]): void {
@@ -79,11 +88,11 @@ export class OneServer {
     this.#running.batch = { ...batch, server: { origin, unused: servers.filter((other) => other.origin !== origin).length } };
   }
 
-  #isGivenUp(isOffline: boolean): boolean {
+  get #isGivenUp(): boolean {
     const { server, in_progress_at: startedAt } = this.#running.batch;
     if (this.#failingSince === undefined) return false;
     const workedMs = server?.origin === this.#origin ? this.#failingSince - 1_000 * (startedAt ?? 0) : 0;
-    const leastMs = this.#origin === this.#named ? MIN_PATIENCE_MS[isOffline ? 'offline' : 'failing'] : 0;
+    const leastMs = this.#origin === this.#named ? MIN_PATIENCE_MS : 0;
     return this.#clock.wall() - this.#failingSince >= Math.max(leastMs, Math.min(workedMs, MAX_PATIENCE_MS));
   }
 }

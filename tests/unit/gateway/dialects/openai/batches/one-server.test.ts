@@ -7,6 +7,7 @@ import { virtualHost } from '#runtime/simulation/virtual-host.ts';
 
 const server = (device: string, origin = device) => ({ device, origin, contextSize: 1, sequences: 1 });
 const [A, B] = [server('a'), server('b')];
+const on = (origin: string) => ({ origin, devices: [origin], hasOthers: true });
 
 function scene(more: object = { metadata: { one_server: 'any' } }) {
   const host = virtualHost(1);
@@ -23,20 +24,24 @@ it('starts on the named server, or else on the best, and leaves other batches al
 
 it('uses all servers whose weights are hashed, or that share an address', () => {
   const hashed = [server('c', HASHED_ORIGIN), server('d', HASHED_ORIGIN)];
-  expect(scene().one.choose(hashed)).toEqual({ origin: HASHED_ORIGIN, devices: undefined });
+  expect(scene().one.choose(hashed)).toEqual({ origin: HASHED_ORIGIN, hasOthers: false, devices: undefined });
   expect(scene().one.choose([...hashed, A])?.devices).toEqual(['c', 'd']);
   expect(scene().one.choose([server('c', 'api'), A, server('d', 'api')])?.devices).toEqual(['c', 'd']);
 });
 
-it.each([503, 429])('leaves a server at once after a %d before its first answer, and then takes any that answers', (status) => {
+it.each([
+  [503, 'server_error'],
+  [429, 'rate_limit_exceeded'],
+  [400, 'unsupported_parameter'],
+])('leaves a server at once after a %d before its first answer, and then takes any that answers', (status, code) => {
   const { running, one } = scene();
-  const refusal = { status, body: {} };
-  one.refused(one.choose([A, B])?.origin, refusal);
+  const refusal = { status, body: { error: { code } } };
+  expect(one.refused(one.choose([A, B]), 0, refusal)).toBe(true);
   expect(one.choose([A, B])?.devices).toEqual(['b']);
-  one.refused('a', refusal);
+  one.refused(on('a'), 1, refusal);
   expect(one.choose([A, B])?.devices).toEqual(['b']);
-  one.refused('b', refusal);
-  expect(one.choose([A, B])).toBeUndefined();
+  one.refused(on('b'), 0, refusal);
+  expect([one.choose([A, B]), one.refused(undefined, 0, refusal)]).toEqual([undefined, false]);
   one.answered('b', [A, B]);
   one.answered('a', [A, B]);
   expect([one.choose([A, B])?.devices, running.batch.server?.origin]).toEqual([['b'], 'b']);
@@ -44,10 +49,10 @@ it.each([503, 429])('leaves a server at once after a %d before its first answer,
 
 it('does not leave the server of earlier answers for two failing lines, a busy spell or a reconnection', async () => {
   const { host, one } = scene({ metadata: { one_server: 'a' } });
-  one.refused('a', { status: 429, body: {} });
-  for (const line of [1, 2, 1, 2]) one.refused('a', { status: 503, body: {} }, line);
+  one.refused(on('a'), 0, { status: 429, body: {} });
+  for (const line of [1, 2, 1, 2]) expect(one.refused(on('a'), line, { status: 503, body: {} })).toBe(false);
   await host.advance(600_000);
-  one.refused('a', { status: 503, body: {} });
+  expect(one.refused(on('a'), 3, { status: 503, body: {} })).toBe(true);
   expect(one.choose([A, B])?.devices).toEqual(['a']);
   await host.advance(14_000);
   expect(one.choose([B])?.devices).toEqual([]);
