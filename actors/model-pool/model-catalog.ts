@@ -29,7 +29,7 @@ import type {
   OfferedModel,
   ServingDevice,
 } from './model-pool.protocol.ts';
-import { definitionOf, isSelfContained, replicaOriginOf } from './server-definition.ts';
+import { definitionOf, isSelfContained } from './server-definition.ts';
 import { variantsOf, withLargestContext } from './server-variants.ts';
 
 export interface ModelsArgs {
@@ -373,7 +373,7 @@ export class ModelCatalog {
     });
   }
 
-  #serverTraits({ model, server }: Entry): Pick<FoundModel, ServerAbility | 'chatContextSize' | 'variants' | 'hasReadImages'> {
+  #serverTraits(model: ModelRow): Pick<FoundModel, ServerAbility | 'chatContextSize' | 'variants' | 'hasReadImages'> {
     if (model.size !== UPSTREAM_SIZE) return {};
     const offered = [...this.#offers.values()].flatMap(({ models }) => models.find((one) => isServedBy(one, model)) ?? []);
     if (offered.length === 0) return { hasReadImages: false };
@@ -381,7 +381,7 @@ export class ModelCatalog {
     return {
       ...abilitiesFrom((ability) => offered.every((one) => one[ability])),
       chatContextSize: offered.find(({ chatContextSize }) => chatContextSize)?.chatContextSize,
-      variants: variantsOf(permitted, server && replicaOriginOf(server)),
+      variants: variantsOf(permitted),
       hasReadImages: offered.some(({ readsImages }) => readsImages),
     };
   }
@@ -413,7 +413,7 @@ export class ModelCatalog {
       architecture: row?.header.architecture,
       images: imageInputOf({ stored: row, serving: this.#serving, offering }),
       hasReadImages: hasPassed(trial ?? row?.trial, 'images'),
-      ...this.#serverTraits(entry),
+      ...this.#serverTraits(model),
       hasUnidentifiedWeights: model.size === UPSTREAM_SIZE && (server === undefined || !isSelfContained(server)),
       definition: entry.definition,
       fixedName: this.#fixedNameOf(entry),
@@ -423,7 +423,6 @@ export class ModelCatalog {
       server &&
       ({
         isServer: true,
-        replicaOrigin: replicaOriginOf(server),
         images: server.traits?.images === false ? 'text only' : 'accepted',
         hasReadImages: server.traits?.images === true && server.traits.areImagesAssumed !== true,
       } as const);

@@ -379,8 +379,6 @@ export interface FoundModel extends ServerAbilities<boolean> {
   readonly variants?: ServerVariants | undefined;
   /** The grid does not provide the weights, so they may change without its notice. */
   readonly hasUnidentifiedWeights?: boolean | undefined;
-  /** For a model server: the origin of all its replicas. Absent: each has its device. */
-  readonly replicaOrigin?: string | undefined;
   /** For a model server, this identifies its answers in place of the model's hash. See `definitionOf`. */
   readonly definition?: string | undefined;
   /** Set if devices offer another model under this name, or if it first meant another upstream model. Requests must use this one. */

@@ -1,4 +1,3 @@
-import { HASHED_ORIGIN } from '#contract/agent/upstream-report.ts';
 import { imageOf } from '#contract/environments/environment-request.ts';
 import { hasAccess } from '#contract/jobs/job-access.ts';
 import type { JobSpec } from '#contract/jobs/job-spec.ts';
@@ -37,9 +36,4 @@ export function definitionOf({ spec, order }: Pick<ModelServerRow, 'spec' | 'ord
 export function isSelfContained({ spec }: Pick<ModelServerRow, 'spec'>): boolean {
   const image = spec.environment && imageOf(spec.environment);
   return !hasAccess(spec) && spec.buckets === undefined && image?.includes('@') === true;
-}
-
-/** Undefined if a replica may fetch weights when it starts, because its agent cannot hash those. */
-export function replicaOriginOf({ spec }: Pick<ModelServerRow, 'spec'>): string | undefined {
-  return spec.network?.allow === undefined && spec.buckets === undefined ? HASHED_ORIGIN : undefined;
 }

@@ -1,15 +1,17 @@
+import { HASHED_ORIGIN } from '#contract/agent/upstream-report.ts';
+
 import type { FoundModel, OfferedModel, ServerVariants } from './model-pool.protocol.ts';
 
 /** Upstreams that list one id count as one model, although their files and contexts may differ. */
 
-export function variantsOf(offered: readonly (OfferedModel & { readonly device: string })[], replicaOrigin?: string): ServerVariants {
+export function variantsOf(offered: readonly (OfferedModel & { readonly device: string })[]): ServerVariants {
   return joinVariants(
     offered.map(({ device, origin, contextSize, sequences = 1, isContextAssumed, weights, replica }) => ({
       contextSizes: isContextAssumed === true ? [] : [contextSize],
       weights: weights === undefined ? [] : [weights],
       hasUnknownContext: isContextAssumed === true,
       upstreams: Number(replica === undefined),
-      servers: [{ device, origin: (replica ? replicaOrigin : origin) ?? device, contextSize, sequences }],
+      servers: [{ device, origin: (replica ? HASHED_ORIGIN : origin) ?? device, contextSize, sequences }],
     })),
   );
 }

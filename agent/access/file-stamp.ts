@@ -30,6 +30,8 @@ export interface HashedWeights {
   readonly digest: string;
   /** When one of the files last changed, in ms since 1970. */
   readonly changedAt: number;
+  /** A path that the server shows is among the files. */
+  readonly hasShown: boolean;
 }
 
 /** Identifies a server's files, given the paths that it shows. Never rejects. */
@@ -75,7 +77,11 @@ export function watchFiles(owner: OwnerFolders, command: AttemptSpec, startedAt:
     const second = await stampFiles(owner, command);
     const isAsLoaded = hashed !== undefined && ((first !== undefined && first === second) || hashed.changedAt < startedAt - ROUNDING_MS);
     const mayDownload = (command.process?.access?.hosts?.length ?? 0) > 0;
-    return { source: mayDownload ? undefined : first && second && first + second, contents: isAsLoaded ? hashed.digest : unknown };
+    // All machines get the same inputs.
+    const isOfInputs = shown.length > 0 && !mayDownload && mountsOf(owner, command).length + (owner.software?.length ?? 0) === 0;
+    const isWhole = isAsLoaded && (hashed.hasShown || isOfInputs);
+    const source = mayDownload ? undefined : first && second && first + second;
+    return { source, contents: isAsLoaded ? hashed.digest : unknown, ...(!isWhole && { isPartial: true }) };
   }
   return (shown) => {
     const key = shown.join('\n');

@@ -94,9 +94,9 @@ function placesOf(given: string): string[] {
   return [...named, ...mounts.map(({ inside }) => inside)].flatMap((top) => below.map((name) => path.resolve(top, name)));
 }
 
-function weightFiles(): Found[] {
-  const all = (names: readonly string[]): Found[] => [...new Set(names)].flatMap(withParts).flatMap((name) => filesAt(name));
-  const loaded = all(shown.flatMap(placesOf));
+const all = (names: readonly string[]): Found[] => [...new Set(names)].flatMap(withParts).flatMap((name) => filesAt(name));
+
+function weightFiles(loaded: readonly Found[]): Found[] {
   // A folder around the loaded model also has other models.
   const others = all(named.map((name) => path.resolve(name)).filter((top) => !loaded.some(({ name }) => isWithin(top, name))));
   // A script may load any file of a folder in which the command names no weights.
@@ -116,14 +116,14 @@ function hashOf(file: string): string {
   withFile(file, (descriptor) => {
     for (let length; (length = fs.readSync(descriptor, buffer)) > 0; step()) hash.update(buffer.subarray(0, length));
   });
-  const digest = hash.digest('hex');
+  const hex = hash.digest('hex');
   try {
     fs.mkdirSync(cache, { recursive: true });
-    if (entry !== undefined && entry === entryNow()) fs.writeFileSync(entry, digest);
+    if (entry !== undefined && entry === entryNow()) fs.writeFileSync(entry, hex);
   } catch {
     // A full disk costs only time.
   }
-  return digest;
+  return hex;
 }
 
 /** When the path last got other contents: by a write, a new link, or a renamed folder. Unlike a new entry, renaming also changes the parent. */
@@ -134,7 +134,9 @@ function changeTimeOf(file: string): number {
 }
 
 os.setPriority(Math.max(10, os.getPriority()));
-const files = [...new Map(weightFiles().map((file) => [file.name, file])).values()];
+const shownFiles = all(shown.flatMap(placesOf));
+const files = [...new Map(weightFiles(shownFiles).map((file) => [file.name, file])).values()];
 const lines = files.map(({ name, real }) => `${path.basename(name)} ${hashOf(real)}`);
 const changedAt = files.reduce((last, { name, real }) => Math.max(last, changeTimeOf(hostPath(name)), changeTimeOf(real)), 0);
-fs.writeSync(1, JSON.stringify({ digest: sha256(lines.sort().join('\n')).slice(0, 16), changedAt } satisfies HashedWeights));
+const digest = sha256(lines.sort().join('\n')).slice(0, 16);
+fs.writeSync(1, JSON.stringify({ digest, changedAt, hasShown: shownFiles.length > 0 } satisfies HashedWeights));

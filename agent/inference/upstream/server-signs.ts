@@ -159,6 +159,7 @@ export async function withSigns<Work extends WatchedWork & { readonly onProgress
     address: shortHash(server.url),
     source: stamp?.source ?? (path && sha256Hex(Buffer.from(path)).slice(0, 32)),
     contents: stamp?.contents,
+    isPartial: stamp?.isPartial,
     kind,
     template,
     prompt,

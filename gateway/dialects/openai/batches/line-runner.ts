@@ -17,7 +17,7 @@ import type { BatchInput } from './batch-input.ts';
 import { type LineResponse, LineTries } from './batch-tries.ts';
 import type { Lanes } from './lanes.ts';
 import type { LineMemory, Reservation } from './line-memory.ts';
-import { OneServer } from './one-server.ts';
+import { OneServer, originOf } from './one-server.ts';
 import type { RunningBatch } from './running-batch.ts';
 
 /** A batch runs twice as many lanes as its models have slots, within these bounds. Those that wait make the pool start more replicas. */
@@ -187,12 +187,9 @@ export class LineRunner {
       const { status, body, headers, device, signs } = answer;
       if (choice?.devices?.length === 0) tries.reason = 'the server that has answered so far is offline';
       if (pause !== null) return pause;
-      const servers = (after ?? before)?.variants?.servers ?? [];
-      const listed = [...(before?.variants?.servers ?? []), ...servers].find((one) => one.device === device);
-      // A replica that has just started may be in neither list.
-      const origin = listed?.origin ?? choice?.origin ?? before?.replicaOrigin ?? device;
-      if (signs !== undefined && origin !== undefined) this.#oneServer.answered(origin, servers);
-      const { seenAt, stoppedAt, ...instance } = signs?.instance ?? {};
+      const origin = originOf(answer, [before, after], choice);
+      if (origin !== undefined) this.#oneServer.answered(origin, (after ?? before)?.variants?.servers ?? []);
+      const { seenAt, stoppedAt, isPartial: _isPartial, ...instance } = signs?.instance ?? {};
       lanes.answered(outputTokensOf(body));
       const result = {
         id: `batch_req_${randomId()}`,

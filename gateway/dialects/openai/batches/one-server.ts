@@ -1,5 +1,6 @@
-import type { ModelServer } from '#actors/model-pool/model-pool.protocol.ts';
+import type { FoundModel, ModelServer } from '#actors/model-pool/model-pool.protocol.ts';
 import { HASHED_ORIGIN } from '#contract/agent/upstream-report.ts';
+import type { Whole } from '#gateway/inference/http-reply.ts';
 import type { Host } from '#runtime/actor/host.ts';
 
 import { errorIn, type LineResponse } from './batch-tries.ts';
@@ -18,6 +19,23 @@ export interface ServerChoice {
   readonly devices: readonly string[] | undefined;
   readonly hasOthers: boolean;
 }
+
+/** Undefined unless a server has answered. @param lookups the model before and after the request */
+export function originOf(
+  { device, signs }: Awaited<Whole['over']>,
+  lookups: readonly (FoundModel | null)[],
+  choice: ServerChoice | undefined,
+): string | undefined {
+  if (signs === undefined) return undefined;
+  if (signs.instance?.isPartial === true) return device;
+  if (signs.instance?.contents !== undefined) return HASHED_ORIGIN;
+  const listed = lookups.flatMap((found) => found?.variants?.servers ?? []).find((one) => one.device === device);
+  // A server that has just started may be in no list.
+  return listed?.origin ?? choice?.origin ?? device;
+}
+
+/** A model server is listed as hashed until an answer shows that its agent has not found its weights. */
+const hasOrigin = ({ origin, device }: ModelServer, wanted: string | undefined): boolean => origin === wanted || device === wanted;
 
 /**
  * Keeps a batch with `one_server` in its metadata on servers of one origin, because those of another may have other weights.
@@ -46,7 +64,7 @@ export class OneServer {
   /** Undefined if any server may answer, also one that has yet to start. @param servers the best first */
   choose(servers: readonly ModelServer[]): ServerChoice | undefined {
     if (this.#named === undefined) return undefined;
-    if (!servers.some(({ origin }) => origin === this.#origin)) this.#failingSince ??= this.#clock.wall();
+    if (!servers.some((server) => hasOrigin(server, this.#origin))) this.#failingSince ??= this.#clock.wall();
     if (this.#origin === undefined || this.#isGivenUp) {
       if (this.#origin !== undefined) this.#left.add(this.#origin);
       this.#origin = servers.find(({ origin }) => !this.#left.has(origin))?.origin;
@@ -54,24 +72,21 @@ export class OneServer {
     }
     const origin = this.#origin;
     if (origin === undefined || servers.length === 0) return undefined;
-    const devices = servers.flatMap((server) => (server.origin === origin ? server.device : []));
+    const devices = servers.flatMap((server) => (hasOrigin(server, origin) ? server.device : []));
     const hasOthers = devices.length < servers.length;
     // Without a list, the pool may start further replicas.
     return { origin, hasOthers, devices: origin === HASHED_ORIGIN && !hasOthers ? undefined : devices };
   }
 
-  /**
-   * Returns whether the line should wait for another server. One that is busy, or fails only a few lines, is left only if that repeats no
-   * answers.
-   */
+  /** Returns whether the line should wait for another server. One that refuses only a few lines is left only if that repeats no answers. */
   refused(choice: ServerChoice | undefined, line: number, { status, body, limitedMs }: LineResponse): boolean {
     const { code } = errorIn(body);
-    const isFailure = status >= 500 || code === 'unsupported_parameter';
-    if (choice === undefined || !(isFailure || (status === 429 && limitedMs === undefined))) return false;
+    const isOfServer = status >= 500 || (status === 429 && limitedMs === undefined) || code === 'unsupported_parameter';
+    if (choice === undefined || !isOfServer) return false;
     const { origin, hasOthers } = choice;
     if (origin !== this.#origin) return true;
     const hasAnswers = origin === this.#named || origin === this.#running.batch.server?.origin;
-    const hasFailed = code === 'unreachable' || (isFailure && this.#failingLines.add(line).size >= MIN_FAILING_LINES);
+    const hasFailed = code === 'unreachable' || this.#failingLines.add(line).size >= MIN_FAILING_LINES;
     if (hasFailed || !hasAnswers) this.#failingSince ??= this.#clock.wall();
     return hasOthers && this.#failingSince !== undefined;
   }
@@ -80,12 +95,15 @@ export class OneServer {
     const { batch } = this.#running;
     if (this.#named === undefined) return;
     // A model server that was unloaded may start on another machine.
-    if (batch.server === undefined || !servers.some((other) => other.origin === this.#origin)) this.#origin = origin;
+    const isGone = !servers.some((server) => hasOrigin(server, this.#origin));
+    const isUnhashed =
+      this.#origin === HASHED_ORIGIN && servers.some((server) => server.device === origin && hasOrigin(server, HASHED_ORIGIN));
+    if (batch.server === undefined || isGone || isUnhashed) this.#origin = origin;
     if (origin !== this.#origin) return;
     this.#failingSince = undefined;
     this.#failingLines.clear();
     this.#left.clear();
-    this.#running.batch = { ...batch, server: { origin, unused: servers.filter((other) => other.origin !== origin).length } };
+    this.#running.batch = { ...batch, server: { origin, unused: servers.filter((server) => !hasOrigin(server, origin)).length } };
   }
 
   get #isGivenUp(): boolean {

@@ -1,4 +1,4 @@
-import { chmod, writeFile } from 'node:fs/promises';
+import { chmod, readFile, writeFile } from 'node:fs/promises';
 import path from 'node:path';
 
 import { expect, it, onTestFinished } from 'vitest';
@@ -74,7 +74,7 @@ it.each([false, true])('a server that moves to another machine with the same fol
   await first.stop();
   await grid.startAgent('second', options);
   const refusal = { code: 1, stderr: expect.stringContaining('servers on first and second') };
-  expect(await corpgrid(...COMMAND, '--same-weights')).toMatchObject(isReplaced ? refusal : { code: 0 });
+  expect(await corpgrid(...COMMAND, '--same-weights', '--all-servers')).toMatchObject(isReplaced ? refusal : { code: 0 });
 });
 
 it.each([
@@ -92,10 +92,13 @@ it.each([
   const first = await startWith('first', 'one');
   const command = ['sh', '-c', 'exec python3 echo-server.py "$(cat /data/models/weights)"'];
   await servedModel(grid, 'echo').serve(import.meta.dirname, '--mount', 'models', '--input', 'echo-server.py', '--', ...command);
-  const { corpgrid } = await userFolder(grid, { 'in.csv': 'id,Text\n1,a\n2,b\n' });
+  const { corpgrid, folder } = await userFolder(grid, { 'in.csv': 'id,Text\n1,a\n2,b\n' });
   expect(await corpgrid(...COMMAND, '--limit', '1')).toMatchObject({ code: 0 });
   await first.stop();
   await startWith('second', other);
   const stderr = expect.stringContaining(code === 0 ? '2 of 2 rows' : 'differ in the contents');
-  expect(await corpgrid(...COMMAND, '--same-weights')).toMatchObject({ code, stderr });
+  expect(await corpgrid(...COMMAND, '--same-weights', '--all-servers')).toMatchObject({ code, stderr });
+  // The server shows no path, so by default the second machine answers all rows.
+  expect(await corpgrid(...COMMAND, '--same-weights')).toMatchObject({ code: 0 });
+  expect(await readFile(path.join(folder, 'out.csv'), 'utf8')).toContain(`1,a,${other} a,\n2,b,${other} b,`);
 });

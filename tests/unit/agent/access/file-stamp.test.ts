@@ -42,6 +42,13 @@ describe.runIf(process.platform === 'linux')('the stamp of a server’s files', 
     expect(await stamp()).not.toEqual(before);
   });
 
+  it('is partial unless the server shows a path that was hashed', async () => {
+    const { at, start } = await machine();
+    const isPartial = async (...shown: string[]) => (await start()(shown)).isPartial === true;
+    expect(await Promise.all([isPartial('/data/models/m/weights'), isPartial(at('software/weights'))])).toEqual([false, false]);
+    expect(await Promise.all([isPartial(), isPartial('publisher/model')])).toEqual([true, true]);
+  });
+
   it('changes with the target of a linked folder', async () => {
     const { at, stamp } = await machine();
     const before = await stamp();

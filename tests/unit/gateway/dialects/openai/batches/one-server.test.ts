@@ -29,6 +29,14 @@ it('uses all servers whose weights are hashed, or that share an address', () => 
   expect(scene().one.choose([server('c', 'api'), A, server('d', 'api')])?.devices).toEqual(['c', 'd']);
 });
 
+it('keeps to one replica of a model server once an answer shows that its weights are not hashed', () => {
+  const { running, one } = scene();
+  const replicas = [server('c', HASHED_ORIGIN), server('d', HASHED_ORIGIN)];
+  one.choose(replicas);
+  for (const origin of [HASHED_ORIGIN, 'd', 'c', HASHED_ORIGIN]) one.answered(origin, replicas);
+  expect([one.choose(replicas)?.devices, running.batch.server]).toEqual([['d'], { origin: 'd', unused: 1 }]);
+});
+
 it.each([
   [503, 'server_error'],
   [429, 'rate_limit_exceeded'],
@@ -47,9 +55,9 @@ it.each([
   expect([one.choose([A, B])?.devices, running.batch.server?.origin]).toEqual([['b'], 'b']);
 });
 
-it('does not leave the server of earlier answers for two failing lines, a busy spell or a reconnection', async () => {
+it('does not leave the server of earlier answers for two refused lines, or a reconnection', async () => {
   const { host, one } = scene({ metadata: { one_server: 'a' } });
-  one.refused(on('a'), 0, { status: 429, body: {} });
+  one.refused(on('a'), 1, { status: 429, body: {} });
   for (const line of [1, 2, 1, 2]) expect(one.refused(on('a'), line, { status: 503, body: {} })).toBe(false);
   await host.advance(600_000);
   expect(one.refused(on('a'), 3, { status: 503, body: {} })).toBe(true);
