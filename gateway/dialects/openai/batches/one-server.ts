@@ -85,8 +85,9 @@ export class OneServer {
     if (choice === undefined || !isOfServer) return false;
     const { origin, hasOthers } = choice;
     if (origin !== this.#origin) return true;
-    const hasAnswers = origin === this.#named || origin === this.#running.batch.server?.origin;
-    const hasFailed = code === 'unreachable' || this.#failingLines.add(line).size >= MIN_FAILING_LINES;
+    const { server, request_counts: counts } = this.#running.batch;
+    const hasAnswers = origin === this.#named || origin === server?.origin;
+    const hasFailed = code === 'unreachable' || this.#failingLines.add(line).size >= Math.min(MIN_FAILING_LINES, counts.total);
     if (hasFailed || !hasAnswers) this.#failingSince ??= this.#clock.wall();
     return hasOthers && this.#failingSince !== undefined;
   }

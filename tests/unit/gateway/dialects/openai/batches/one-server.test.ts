@@ -11,7 +11,7 @@ const on = (origin: string) => ({ origin, devices: [origin], hasOthers: true });
 
 function scene(more: object = { metadata: { one_server: 'any' } }) {
   const host = virtualHost(1);
-  const running = { batch: { in_progress_at: host.clock.wall() / 1_000, ...more } } as RunningBatch;
+  const running = { batch: { in_progress_at: host.clock.wall() / 1_000, request_counts: { total: 9 }, ...more } } as RunningBatch;
   return { host, running, one: new OneServer(running, host.clock) };
 }
 
@@ -66,6 +66,13 @@ it('does not leave the server of earlier answers for two refused lines, or a rec
   expect(one.choose([B])?.devices).toEqual([]);
   await host.advance(1_000);
   expect(one.choose([B])?.devices).toEqual(['b']);
+});
+
+it('leaves the server of earlier answers if it fails the only new row', async () => {
+  const { host, one } = scene({ metadata: { one_server: 'a' }, request_counts: { total: 1 } });
+  expect(one.refused(one.choose([A, B]), 0, { status: 503, body: {} })).toBe(true);
+  await host.advance(15_000);
+  expect(one.choose([A, B])?.devices).toEqual(['b']);
 });
 
 it.each([
