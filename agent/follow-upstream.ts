@@ -1,5 +1,3 @@
-import { setMaxListeners } from 'node:events';
-
 import { createHttpClient, type HttpClient, ServedError } from '#agent/inference/http-engine/http-client.ts';
 import { isRefused } from '#agent/inference/upstream/server-signs.ts';
 import { describeCards, type ListedModel, modelCards } from '#agent/inference/upstream/upstream-models.ts';
@@ -42,10 +40,12 @@ export async function followUpstream(
   let models: ListedModel[] = [];
   /** By id. An offer without weights stands for these. */
   const firstWeights = new Map<string, string>();
+  /** By id. Ends a loaded model that the server no longer lists, so that another upstream of the agent can take over. */
+  const unlisted = new Map<string, AbortController>();
   let queries = 0;
   let timer: Cancellable | undefined;
   let isCancelled = false;
-  let stopped = newStop();
+  let stopped = new AbortController();
   let unreached = 0;
   const outages = { lastAt: 0 };
 
@@ -56,13 +56,15 @@ export async function followUpstream(
     if (offers.all.some(({ file }) => file.sha256 === sha256))
       log.info({ model: id, url }, 'two upstreams list this model, so one of them gets no requests for it; a second agent would use it');
     const used = { ...traits, contextSize: traits.contextSize ?? contextSize, sequences: sequences ?? traits.sequences };
+    const end = unlisted.get(id) ?? new AbortController();
+    unlisted.set(id, end);
     const engine = upstream({
       host,
       url,
       key,
       model: id,
       traits,
-      stopped: stopped.signal,
+      stopped: AbortSignal.any([stopped.signal, end.signal]),
       outages,
       onTemplate: () => offers.observe(engine, { takesTools: true }),
     });
@@ -101,11 +103,16 @@ export async function followUpstream(
     if (kept.length < known.size) offers.set(url, kept.filter(hasValidName));
     if (stopped.signal.aborted) {
       known.clear();
-      stopped = newStop();
+      stopped = new AbortController();
     }
     known = new Map(models.map((model) => [JSON.stringify(model), known.get(JSON.stringify(model)) ?? offerOf(model)]));
     const named = [...known.values()].filter(hasValidName);
     offers.set(url, named);
+    for (const [id, controller] of unlisted) {
+      if (models.some((model) => model.id === id)) continue;
+      controller.abort();
+      unlisted.delete(id);
+    }
     for (const [at, { isRouted, contextSize: loaded }] of described.entries()) {
       const offer = known.get(JSON.stringify(models[at]));
       if (isRouted && loaded !== undefined && offer !== undefined)
@@ -150,13 +157,6 @@ export async function followUpstream(
       timer?.cancel();
     },
   };
-}
-
-/** Each loaded model of the server listens to it. */
-function newStop(): AbortController {
-  const stop = new AbortController();
-  setMaxListeners(0, stop.signal);
-  return stop;
 }
 
 /** llama-server's router lists a context only while the model is loaded. A new offer would end the request that has loaded it. */

@@ -84,19 +84,23 @@ it('a change of the server is also repaired after --no-wait, unless --all-server
   expect(await authors()).toEqual({ second: 60 });
 });
 
-it('the second upstream of an agent takes over from a stopped one, and does not continue its table unasked', async () => {
-  const servers = [await echoUpstream(() => false), await echoUpstream(() => false)];
-  for (const [at, server] of servers.entries()) server.reply = () => String(at);
-  const grid = await startTestGrid();
-  await grid.startAgent('pc', { more: servers.flatMap(({ url }) => ['--upstream', url]) });
-  await waitUntil('the model is offered', async () => (await grid.client.models()).length > 0);
-  const { corpgrid, folder } = await userFolder(grid, { 'in.csv': tableOf(2) });
-  const table = () => readFile(path.join(folder, 'out.csv'), 'utf8');
-  expect(await corpgrid(...COMMAND, '--limit', '1')).toMatchObject({ code: 0 });
-  const used = Number((await table()).split(',').at(-2));
-  await servers[used].close();
-  await waitUntil('the other answers', async () => (await corpgrid('chat', 'echo', 'hi')).stdout.trim() === String(1 - used));
-  expect(await corpgrid(...COMMAND, '--same-weights')).toMatchObject({ code: 1, stderr: expect.stringContaining('two upstreams') });
-  expect(await corpgrid(...COMMAND, '--ask-again')).toMatchObject({ code: 0 });
-  expect(await table()).toBe(`Text,answer,error\nrow 0,${1 - used},\nrow 1,${1 - used},\n`);
-});
+it.each(['stopped', 'unlisted'])(
+  'the second upstream of an agent takes over a model that is %s, and does not continue its table unasked',
+  async (how) => {
+    const servers = [await echoUpstream(() => false), await echoUpstream(() => false)];
+    for (const [at, server] of servers.entries()) server.reply = () => String(at);
+    const grid = await startTestGrid();
+    await grid.startAgent('pc', { more: servers.flatMap(({ url }) => ['--upstream', url]) });
+    await waitUntil('the model is offered', async () => (await grid.client.models()).length > 0);
+    const { corpgrid, folder } = await userFolder(grid, { 'in.csv': tableOf(2) });
+    const table = () => readFile(path.join(folder, 'out.csv'), 'utf8');
+    expect(await corpgrid(...COMMAND, '--limit', '1')).toMatchObject({ code: 0 });
+    const used = Number((await table()).split(',').at(-2));
+    if (how === 'stopped') await servers[used].close();
+    else servers[used].card.id = 'other';
+    await waitUntil('the other answers', async () => (await corpgrid('chat', 'echo', 'hi')).stdout.trim() === String(1 - used));
+    expect(await corpgrid(...COMMAND, '--same-weights')).toMatchObject({ code: 1, stderr: expect.stringContaining('two upstreams') });
+    expect(await corpgrid(...COMMAND, '--ask-again')).toMatchObject({ code: 0 });
+    expect(await table()).toBe(`Text,answer,error\nrow 0,${1 - used},\nrow 1,${1 - used},\n`);
+  },
+);

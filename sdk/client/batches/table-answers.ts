@@ -17,7 +17,7 @@ type Weights = StoredAnswers['weights'];
 type Origin = Omit<StoredAnswer, 'text'> & { readonly weights: Weights };
 
 const CHANGED = { reason: 'the model or its settings were changed during the run' };
-const MOVED = { reason: 'the answer came from another server than the rest, which may have other weights' };
+const MOVED = { reason: 'only another server has answered, which may have other weights; --all-servers keeps such answers' };
 
 const runOf = ({ id, metadata }: Batch): string => metadata?.['run'] ?? id;
 
