@@ -3,14 +3,22 @@ import { once } from 'node:events';
 import fs from 'node:fs';
 import path from 'node:path';
 
-import { describe, expect, it, onTestFinished, vi } from 'vitest';
+import { afterAll, describe, expect, it, onTestFinished, vi } from 'vitest';
 
 import { MIB } from '#contract/primitives.ts';
 import { takeScanCacheMessages } from '#runtime/files/scan-cache.ts';
+import { clientCache } from '#runtime/programs/locations.js';
 import type { PackedJob } from '#sdk/client/pack-job.ts';
 import { writeTree } from '#tests/support/environments.ts';
 import { bytesOf, folderWith, packIn } from '#tests/support/packed-jobs.ts';
 import { seededBytes } from '#tests/support/seeded-bytes.ts';
+
+// A pack in the past makes its entry the least recently used, which other test processes would evict from a shared cache.
+vi.mock('#runtime/programs/locations.js', async (original) => {
+  const folder = (await import('node:fs')).mkdtempSync(`${(await import('node:os')).tmpdir()}/corpgrid-scans-`);
+  return { ...(await original<object>()), clientCache: (name: string) => `${folder}/${name}` };
+});
+afterAll(() => fs.rmSync(clientCache(''), { recursive: true }));
 
 const FILES = { 'data/a/large': seededBytes(5 * MIB), 'data/a/small': 'one', 'data/b/other': 'two' };
 const RUN = { run: ['true'], workdir: false };
