@@ -71,6 +71,8 @@ interface Place {
   readonly isAlias?: boolean | undefined;
   /** Only a wildcard leads here, through a link. */
   readonly isGlobbed?: true;
+  /** The name of the last link on the way that is an unchanged input. */
+  readonly inputLink?: string;
 }
 
 type Input = InputFolder | InputLeaf | undefined;
@@ -237,7 +239,11 @@ class OutputFinder {
     if (inputs && (name === real || isOuter(given))) this.#addDeletedIn(folder, inputs, new Set(entries.map((entry) => entry.name)));
 
     if (name === '') return;
-    const plain: Extract<ResultEntry, { type: 'folder' }> = { type: 'folder', path: name };
+    const plain: Extract<ResultEntry, { type: 'folder' }> = {
+      type: 'folder',
+      path: name,
+      ...(name === given.inputLink && { isLink: true }),
+    };
     const entry = process.platform === 'win32' ? plain : withMode(plain, stats.mode);
     const isEmpty = this.#found.size + this.#links.length === countBefore;
     const hasOtherMode = process.platform !== 'win32' && modeOf(entry) !== (inputs?.mode ?? 0o755);
@@ -284,22 +290,24 @@ class OutputFinder {
     for (const name of inputs.missing(present, this.#search.captured?.hidden ?? [])) {
       const place = this.#below(folder, name);
       const input = inputs.get(name);
-      if (input === undefined) continue;
+      // A sandbox that cannot watch has no stand-ins.
+      if (input === undefined || (input.type === 'link' && input.target === STAND_INS)) continue;
       if (isWanted(place)) this.#found.set(place.name, { type: 'deleted', path: place.name });
       if (input.type === 'folder') this.#addDeletedIn(place, input, new Set());
     }
   }
 
-  async #visitLink(place: Place, input: Input): Promise<void> {
-    const { name, real } = place;
+  async #visitLink(given: Place, input: Input): Promise<void> {
+    const { name, real } = given;
     const isNamed = this.#named.has(name);
     const ends = this.#search.captured?.ends;
     const isOwn = ends?.isOwn(real) === true;
     const isReached = !isNamed && this.#reaches(name);
-    if (!isWanted(place) && !isNamed && !isOwn && !isReached) return;
+    if (!isWanted(given) && !isNamed && !isOwn && !isReached) return;
     const bytes = readlinkSync(path.join(this.#search.workdir, real), 'buffer');
     const target = bytes.toString().replaceAll(path.sep, '/');
     const isInput = input?.type === 'link' && input.target === target;
+    const place = isInput ? { ...given, inputLink: name } : given;
     // What the command has changed behind its own link returns under the link's path, unless it returns under its real one.
     const isFollowed = isInput && isOwn && (ends.leadsOut(real) || (this.#search.patterns !== undefined && !isNamed));
     const end = isFollowed ? ends.endOf(real, target) : undefined;

@@ -104,7 +104,7 @@ export function shardElement(
   for (const each of saved ?? []) {
     const { path, savedAs } = each;
     if (each.type === 'link') links.push({ path, savedAs, target: each.target });
-    else if (each.type === 'folder') folders.push({ path, savedAs, mode: each.mode });
+    else if (each.type === 'folder') folders.push({ path, savedAs, mode: each.mode, isLink: each.isLink });
     else
       files.push({
         path,

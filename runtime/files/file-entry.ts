@@ -21,10 +21,10 @@ const FileEntry = z.strictObject({
 });
 export type FileEntry = z.infer<typeof FileEntry>;
 
-/** A folder needs an entry only if it is empty, has a mode, or has replaced a file or a link. */
+/** A folder needs an entry only if it is empty, has a mode, or has replaced a file or a link. With `isLink`, the shard has kept that link. */
 export const Entry = z.discriminatedUnion('type', [
   FileEntry,
-  z.strictObject({ type: z.literal('folder'), path: z.string(), mode: Mode }),
+  z.strictObject({ type: z.literal('folder'), path: z.string(), mode: Mode, isLink: FileEntry.shape.isLink }),
   z.strictObject({ type: z.literal('link'), path: z.string(), target: z.string() }),
 ]);
 export type Entry = z.infer<typeof Entry>;

@@ -82,7 +82,7 @@ export function encodeListing(entries: readonly ResultEntry[]): Buffer {
     const { type, path } = entry;
     if (entry.type === 'file')
       return { type, path, size: entry.size, sha256: entry.sha256, executable: entry.executable, mode: entry.mode, isLink: entry.isLink };
-    if (entry.type === 'folder') return { type, path, mode: entry.mode };
+    if (entry.type === 'folder') return { type, path, mode: entry.mode, isLink: entry.isLink };
     return entry.type === 'link' ? { type, path, target: entry.target } : { type, path };
   });
   const bytes = Buffer.from(`${MAGIC}${JSON.stringify(inFieldOrder)}\n`);

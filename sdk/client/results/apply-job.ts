@@ -101,7 +101,7 @@ export async function applyJob(client: GridClient, job: JobSummary, folder: stri
           else if (parentsOf(`${path}/`).some((name) => outer.has(name))) refused.push({ path, reason: 'it is outside the project' });
           else if (parentsOf(after?.type === 'folder' || origin?.copies?.includes(path) ? `${path}/` : path).some(isOwnLink))
             refused.push({ path, reason: BEHIND_LINK });
-          else if (after?.isLink) refused.push({ path, reason: OUTER_LINK });
+          else if (after?.type === 'file' && after.isLink) refused.push({ path, reason: OUTER_LINK });
           // A job has a copy of each file to which a shard's own input links.
           const isOwn = input.file !== undefined && `${path}/`.startsWith(input.file.replace(/\/?$/, '/'));
           const isLink = isOwn && local.versionAt(path).startsWith('link ') && !versionAt(path).startsWith('link ');
@@ -183,8 +183,8 @@ export async function applyJob(client: GridClient, job: JobSummary, folder: stri
 }
 
 /** An output pattern names the files behind a link of the project by the link's path. A result that replaces a link has an entry there. */
-function atRealPaths<Named extends Pick<Entry, 'path'>>(entries: readonly Named[], inputAt: (path: string) => Entry | undefined): Named[] {
-  const replaced = new Set(entries.map(({ path }) => path));
+function atRealPaths<Named extends Entry>(entries: readonly Named[], inputAt: (path: string) => Entry | undefined): Named[] {
+  const replaced = new Set(entries.flatMap((entry) => (entry.type === 'folder' && entry.isLink ? [] : entry.path)));
   function targetOf(step: string): string | undefined {
     const input = replaced.has(step.slice(1)) ? undefined : inputAt(step.slice(1));
     return input?.type === 'link' ? input.target : undefined;

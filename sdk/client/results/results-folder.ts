@@ -51,7 +51,7 @@ export const SavedShard = z.object({
   files: z.array(SavedFile).optional(),
   failedFiles: z.array(SavedFile).optional(),
   links: z.array(Place.extend({ target: z.string() })).optional(),
-  folders: z.array(Place.extend({ mode: Mode })).optional(),
+  folders: z.array(Place.extend({ mode: Mode, isLink: SavedFile.shape.isLink })).optional(),
   deleted: z.array(SafePath).optional(),
 });
 export type SavedShard = z.infer<typeof SavedShard>;
