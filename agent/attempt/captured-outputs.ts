@@ -15,7 +15,8 @@ export function capturedSearches(
   capture: Capture,
   outside: string | undefined,
 ): { search: Search; prefix: string }[] {
-  const captured = splitCaptured(search.layers, { ...capture, hasOuterFiles: capture.hasOuterFiles ?? capture.hasOuterNames }, true);
+  const hasOuterFiles = capture.hasOuterFiles ?? (outside === undefined ? undefined : capture.hasOuterNames);
+  const captured = splitCaptured(search.layers, { ...capture, hasOuterFiles }, true);
   const { layers, work, links, standIns } = captured;
   const prefix = `${OUTER_OUTPUTS}/`;
   const outer = (capture.hasOuterOutputs && search.patterns?.filter((pattern) => pattern.startsWith(prefix))) || [];

@@ -250,6 +250,7 @@ export interface CommandChecks {
   readonly ownPath: string;
   /** As in `CaptureIndex`. */
   readonly attributes: readonly (readonly [path: string, size: number, modifiedMs: number, mode: number])[];
+  readonly changeTimes: readonly (readonly [path: string, seconds: number, nanoseconds: number, modifiedMs: number])[];
   /** As in `Capture`. */
   readonly hasUnsentInput: boolean;
   readonly inputType: '' | 'pipe' | 'file' | 'terminal';

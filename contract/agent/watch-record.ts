@@ -32,6 +32,8 @@ export const OBSERVATION_KINDS = [
   'checked',
   /** With `checked`: a source file of the working directory that the command opened, or a program there that it started. At most 300. */
   'source',
+  /** Likewise another text file of up to 1 MiB. After 300 of them, `FOLDER/*.EXT` stands for the files of a type. */
+  'text',
   /** With `checked`: the command wrote this file from its start. */
   'replaced',
   /** With `checked`: the command tried to use this stand-in. */

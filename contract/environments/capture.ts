@@ -91,6 +91,8 @@ export const CaptureIndex = z.object({
   attributes: z
     .array(z.tuple([z.string().regex(/^[^\0]+$/), z.number().int().nonnegative(), z.number().int(), z.number().int()]))
     .optional(),
+  /** The ctime of some files and the birth time of some folders, in seconds and nanoseconds. That of a file applies while it has this mtime in ms. */
+  changeTimes: z.array(z.tuple([OwnPath, z.int(), z.int(), z.int()])).optional(),
 });
 export type CaptureIndex = z.infer<typeof CaptureIndex>;
 

@@ -33,6 +33,20 @@ export function surroundingsOf(project: string): string {
   return /^(\/\w+|\/usr\/(local|share|lib\w*)|\/var\/lib)?$/.test(parent) ? project : parent;
 }
 
+/**
+ * The hidden part of a home folder that counts as the project's, because a link of the project ends at this real path. In a cache it is the
+ * tool's whole folder, whose files are often links to others in it.
+ */
+export function linkedFolderOf(end: string, home: string): string | undefined {
+  const rest = end.startsWith(`${home}/`) ? end.slice(home.length) : '';
+  return rest.includes('/.') ? home + (/^\/\.\w*cache\/[^/]+/.exec(rest)?.[0] ?? rest) : undefined;
+}
+
+/** Whether a path is in one of these folders, or on the way to one. */
+export function isOnWayOrIn(folders: readonly string[], location: string): boolean {
+  return folders.some((folder) => `${folder}/`.startsWith(`${location}/`) || location.startsWith(`${folder}/`));
+}
+
 /** Whether a path relative to the home folder is what a tool keeps for its next run, and makes again if it is missing. */
 export function isHomeCache(name: string): boolean {
   return /^(\.(\w*cache|\w*_?history|lesshst|viminfo|wget-hsts|npm|nv|triton|fontconfig|node-gyp|Xauthority)|\.local\/state)(\/|$)/.test(

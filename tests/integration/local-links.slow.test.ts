@@ -156,6 +156,43 @@ it.for(['$FAR/w', '~/.cache/w'])('a shard may write nothing into a linked folder
   expect([run.code, (await shell('cat results/out/a.csv')).stdout], run.stderr).toEqual([0, '5\n']);
 });
 
+const NETWORK = '--allow-host localhost';
+
+it.for([
+  ['$FAR/w', "--output 'out/sub/*'"],
+  ['~/.scratch', "--output 'out/sub/*'"],
+  ['runs/1', "--output 'out/sub/*'"],
+  ['$FAR/w', NETWORK],
+])('the first job has the link to a folder of outputs in %s with "%s"', async ([end, flags]) => {
+  const { shell } = await project(`mkdir -p ${end}/sub; ln -s ${end} out; git init -q; printf 'out\\nruns\\n' > .gitignore`);
+  await shell('corpgrid tenants set default --allow-host localhost:443');
+  const script = 'readlink out; realpath out/..; echo 1 > out/sub/a';
+  const run = await shell(`corpgrid run ${flags} -- sh -c '${script}'; cat results/out/sub/a`);
+  expect(run, run.stderr).toMatchObject({ code: 0, stdout: `${(await shell(script)).stdout}1\n`, warnings: [], hasTried: false });
+  expect(run.stderr).not.toContain('not checked');
+});
+
+it('an empty linked folder needs one repair', async () => {
+  const { shell } = await project('mkdir $FAR/w; ln -s $FAR/w out');
+  const run = await shell("corpgrid run -- sh -c 'echo 1 > out/a'; cat results/out/a");
+  expect([run.stdout, run.jobs.length], run.stderr).toEqual(['1\n', 2]);
+});
+
+it('what a link of the project leads to in a cache counts, and the rest of the cache does not', async () => {
+  const layout = 'mkdir -p ~/.cache/hub/v1; cp -r $FAR/raw ~/.cache/hub; ln -s ../raw/a.csv ~/.cache/hub/v1; ln -s ~/.cache/hub/v1 data';
+  const { shell, compared } = await project(`${layout}; echo other > ~/.cache/other`);
+  const run = await shell("corpgrid run -- sh -c 'ls data/; cat data/a.csv ~/.cache/other; true'");
+  expect(run, run.stderr).toMatchObject({ code: 0, stdout: 'a.csv\n1\n', warnings: [] });
+  await compared('cat $(realpath $0).index; true');
+});
+
+it('--apply keeps a link to a private folder, unless the command has replaced it', async () => {
+  const { shell } = await project('mkdir -m 750 private; ln -s private out');
+  const apply = (script: string) => shell(`corpgrid run --apply --output 'out/*' -- sh -c '${script}'; stat -c %A out private; ls private`);
+  expect(await apply('echo 1 > out/a')).toMatchObject({ code: 0, stdout: 'lrwxrwxrwx\ndrwxr-x---\na\n' });
+  expect((await apply('rm out; mkdir -m 750 out; echo 2 > out/b')).stdout).toBe('drwxr-x---\ndrwxr-x---\na\n');
+});
+
 it('an output behind a link that the command has changed since is not lost', async () => {
   const { shell } = await project('mkdir $FAR/w; ln -s $FAR/w cur');
   const run = await shell("corpgrid run -- sh -c 'echo 1 > cur/x; mkdir b; ln -sfn b cur'");
@@ -189,6 +226,8 @@ it('an output behind two links is not lost', async () => {
 it.for([
   [`printf '#!/bin/sh\\necho $API_TOKEN' > tool`, 'cat tool | sh'],
   ["echo 'URL=/a/${API_TOKEN}' > .env", 'cat .env'],
+  [`echo '{"key": "\${API_TOKEN}"}' > app.json`, 'cat app.json'],
+  ["for n in $(seq 700); do echo $n > $n.txt; done; echo '{{ API_TOKEN }}' > 99.txt", 'cat *.txt'],
   ["mkdir $FAR/p $FAR/lib; echo 'echo $API_TOKEN' > $FAR/lib/a.sh; cd $FAR/p", 'cat ../lib/a.sh | sh'],
 ])('a withheld variable is noticed after %s', async ([setUp, script]) => {
   const { shell } = await project('echo $FAR > ../far');
@@ -233,7 +272,7 @@ it('says that a link of --input was a copy', async () => {
     expect(run).toMatchObject({
       code: 0,
       stdout: '1\n',
-      stderr: expect.stringContaining(`not checked: --input has followed a link, so the shards had a copy of ${input}`),
+      stderr: expect.stringContaining(`not checked: --input or --output has followed a link, so the shards had a copy of ${input}`),
     });
   }
   expect((await shell('corpgrid run -- cat data/a.csv')).stderr).not.toContain('not checked');

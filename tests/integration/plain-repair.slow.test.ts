@@ -171,6 +171,25 @@ it('asks for a hidden folder by its own name', async () => {
   });
 });
 
+it('a listing of an outer folder has the attributes of a secret, and the advice sends it', async () => {
+  const { shell } = await home({ 'lib/deploy': `-----BEGIN OPENSSH PRIVATE KEY-----\n${'madeUp'.repeat(11)}\n`, 'lib/m.py': '' });
+  const script = `python3 -c 'import pkgutil; print([m.name for m in pkgutil.iter_modules(["../lib"])])'`;
+  const listing = await shell(`corpgrid run -- ${script}`);
+  expect(listing, listing.stderr).toMatchObject({ code: 0, stdout: "['m']\n", warnings: [] });
+  const [, advice] = (await shell('corpgrid run -- wc -l ../lib/deploy')).miss.split('. Add ');
+  expect(await shell(`corpgrid run ${advice} -- wc -l ../lib/deploy`)).toMatchObject({ code: 0, stdout: '2 ../lib/deploy\n' });
+});
+
+it('uv gets the times by which it knows an installed project, until a file changes', async () => {
+  const { shell } = await home({ 'project/pyproject.toml': '[project]', 'project/src/a.py': '' });
+  const record = '.venv/lib/site-packages/a.dist-info/uv_cache.json';
+  const times = './uv -c %.9Z pyproject.toml; ./uv -c %.9W src';
+  await shell(`cp /usr/bin/stat uv; mkdir -p $(dirname ${record}); (${times}) > ${record}`);
+  const script = `(${times}) | cmp - ${record} && echo same && echo >> pyproject.toml && (${times}) | cmp -s - ${record}; echo $?`;
+  const run = await shell(`corpgrid run -- sh -c '${script}'`);
+  expect(run, run.stderr).toMatchObject({ code: 0, stdout: 'same\n1\n', warnings: [] });
+});
+
 it.for(['cat ../conf/a.env', 'cat conf/*', 'cat chain.env'])(
   '`%s` does not succeed without a secret in a visible folder',
   async (script) => {

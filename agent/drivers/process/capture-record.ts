@@ -10,7 +10,15 @@ import {
   recordCharacters,
 } from '#contract/agent/watch-record.ts';
 import { type Capture, localViewIn, WORK_PATH } from '#contract/environments/capture.ts';
-import { belongsToMachine, comparedListing, isHomeCache, pathIn, surroundingsOf } from '#contract/environments/machine-paths.ts';
+import {
+  belongsToMachine,
+  comparedListing,
+  isHomeCache,
+  isOnWayOrIn,
+  linkedFolderOf,
+  pathIn,
+  surroundingsOf,
+} from '#contract/environments/machine-paths.ts';
 import { DEFAULT_OUT } from '#contract/jobs/results-layout.ts';
 import { sha256Of } from '#runtime/files/file-platform.ts';
 import { parentsOf } from '#runtime/files/relative-path.ts';
@@ -19,6 +27,7 @@ import type { Layer, PreparedAttempt, PreparedProcess } from '../driver.ts';
 import type { CapturedRoot } from './captured-layers.ts';
 import { maskText } from './mask-secrets.ts';
 import { outerTreesOf } from './outer-inputs.ts';
+import { sharedLinksOf } from './outside/shared-links.ts';
 import type { BorrowedSandbox } from './sandbox-pool.ts';
 import type { WorkPlan } from './working-directory.ts';
 
@@ -48,6 +57,8 @@ interface Places {
   readonly home: string;
   /** False in the grade `own`, where these paths mean nothing to the user. */
   readonly hasMounts: boolean;
+  /** The `linkedFolderOf` each link that leads out of the working directory. */
+  readonly linkedFolders?: readonly string[];
 }
 
 function placesOf({ tree }: BorrowedSandbox): Places {
@@ -74,6 +85,7 @@ export function checksOf(borrowed: BorrowedSandbox, { process }: PreparedAttempt
     project: surroundingsOf(view.workdir),
     ownPath,
     attributes: (borrowed.captured?.attributes ?? []).map(([name, ...others]) => [path.resolve(work, name), ...others]),
+    changeTimes: borrowed.captured?.changeTimes ?? [],
     hasUnsentInput: view.hasUnsentInput === true,
     inputType: view.inputType ?? '',
     inputBytes: view.inputBytes ?? 0,
@@ -82,14 +94,14 @@ export function checksOf(borrowed: BorrowedSandbox, { process }: PreparedAttempt
 }
 
 /** The names under which the client must compare a path of the sandbox. It has none if it cannot count. */
-function namesOf(location: string, { work, home, hasMounts }: Places, view: Capture): string[] {
+function namesOf(location: string, { work, home, hasMounts, linkedFolders = [] }: Places, view: Capture): string[] {
   if (view.scope === undefined) return [location];
   if (BYTECODE.test(location)) return [];
   const isAtOwnPath = work === view.workdir && work !== WORK_PATH;
   const inWork = restIn(work, location);
   if (inWork !== undefined) return [isAtOwnPath ? location : inWork.slice(1).replace(/^~/, './~') || '.'];
   const inHome = restIn(home, location);
-  if (view.scope === 'project' || isHomeCache(inHome?.slice(1) ?? '')) return [];
+  if (view.scope === 'project' || (isHomeCache(inHome?.slice(1) ?? '') && !isOnWayOrIn(linkedFolders, location))) return [];
   if (inHome === undefined ? isAtOwnPath : home === view.home && home !== '/tmp') return [location];
   const beside = restIn(path.dirname(work), location);
   if (inHome === undefined && beside === undefined) return [location];
@@ -210,7 +222,9 @@ export function checkedObservations(
   { complete, importable, absent, view }: NonNullable<CapturedRoot['known']> & { readonly view: Capture },
   { process, checkpoints }: PreparedAttempt,
 ): Observation[] {
-  const places = placesOf(borrowed);
+  const { captured, linked } = borrowed;
+  const ends = [...(captured ? sharedLinksOf(captured).ends.values() : []), ...(linked?.outerTargets.values() ?? [])];
+  const places = { ...placesOf(borrowed), linkedFolders: [...new Set(ends.flatMap((end) => linkedFolderOf(end, view.home) ?? []))] };
   const given = new GivenFiles(borrowed, places, process);
   const ofUser = (location: string): string =>
     restIn(places.work, location) === undefined ? location : view.workdir + location.slice(places.work.length);
@@ -251,7 +265,7 @@ export function checkedObservations(
   const lookups = [...lookupsOf(observed, given, isSettled)].sort((a, b) => b[1].length - a[1].length);
   const facts = observed.flatMap(({ kind, subject }): Observation[] => {
     if (kind === 'listed') return subject === places.work ? [[kind, '.', '']] : [];
-    if (kind === 'source') return [[kind, path.relative(places.work, subject).replace(/^~/, './~'), '']];
+    if (kind === 'source' || kind === 'text') return [[kind, path.relative(places.work, subject).replace(/^~/, './~'), '']];
     if (kind === 'unfound' || kind === 'packages') return view.scope === 'user' ? [[kind, subject, '']] : [];
     return ['refused', 'incomplete', 'denied', 'connection', 'input', 'terminal', 'listening', 'untouched', 'discarded'].includes(kind)
       ? [[kind, ofUser(subject), '']]
@@ -275,12 +289,11 @@ export function checkedObservations(
       .map((name): Observation => [kind, name, detail]),
   );
   const isReportable = (subject: string): boolean => !subject.includes('\ufffd') && maskText(subject, process?.secrets ?? []) === subject;
+  const hasCopies = captured?.hasCopies === true || (process?.links !== undefined && (linked === undefined || linked.hasCopies));
   return [
     ['checked', view.workdir.slice(0, MAX_SUBJECT_LENGTH).toWellFormed(), ''],
     ...(checkpoints?.from === undefined ? [] : [['incomplete', 'resumed', ''] satisfies Observation]),
-    ...(process?.links === undefined || (borrowed.linked && !borrowed.linked.hasCopies)
-      ? []
-      : [['incomplete', 'link', ''] satisfies Observation]),
+    ...(hasCopies ? [['incomplete', 'link', ''] satisfies Observation] : []),
     ...[...facts, ...named].map((each): Observation => (isReportable(each[1]) ? each : ['incomplete', 'name', ''])),
   ];
 }

@@ -37,9 +37,12 @@ export interface CapturedRoot {
   readonly standIns: readonly Layer[];
   /** The links in the working directory that its own bundles cannot have. */
   readonly links: Layer;
+  /** The sandbox has a folder in the place of such a link. */
+  readonly hasCopies: boolean;
   /** The working directory itself, if it has a time. */
   readonly workFolder: readonly WorkEntry[];
   readonly attributes: NonNullable<CaptureIndex['attributes']>;
+  readonly changeTimes: NonNullable<CaptureIndex['changeTimes']>;
   /** Present if the command is checked. */
   readonly known: Readonly<Record<'complete' | 'importable' | 'absent', ReadonlySet<string>>> | undefined;
 }
@@ -83,13 +86,14 @@ function readIndex({ folder, entries }: Layer): CaptureIndex | undefined {
   return CaptureIndex.safeParse(parseJson(readFileSync(path.join(folder, CAPTURE_INDEX), 'utf8'))).data;
 }
 
+const isCovered = (name: string, layers: readonly Layer[]): boolean =>
+  layers.some(({ entries }) => entries.some((entry) => entry.path === name || entry.path.startsWith(`${name}/`)));
+
 /** The links are placed last, so the stand-in of one must give way to what these layers have at its path, such as a shard's own file. */
 function withoutCovered(links: Layer, layers: readonly Layer[]): Layer {
-  const isCovered = (name: string): boolean =>
-    layers.some(({ entries }) => entries.some((entry) => entry.path === name || entry.path.startsWith(`${name}/`)));
   return {
     ...links,
-    entries: links.entries.filter((entry) => entry.type !== 'link' || entry.target !== STAND_INS || !isCovered(entry.path)),
+    entries: links.entries.filter((entry) => entry.type !== 'link' || entry.target !== STAND_INS || !isCovered(entry.path, layers)),
   };
 }
 
@@ -116,6 +120,9 @@ function planRoot(given: Layer, work: readonly Layer[], view: Capture, isWatched
   const layers = hasRoot(view) ? [...standInsBelow(''), files] : [];
   const time = given.timeOf?.(CAPTURED_ROOT + workdir);
   const inWork = below(bundle, CAPTURED_ROOT + workdir, given.timeOf);
+  // Without the folders at which they end, these links count as unsent.
+  const dangling = view.hasOuterNames && !hasRoot(view) ? inWork.entries.filter(({ type }) => type === 'link') : [];
+  for (const { path: name } of dangling) targets.set(`${workdir}/${name}`, STAND_INS);
   const restored = work.flatMap(({ entries, isOwn }) =>
     isOwn ? [] : entries.filter(({ path: name }) => isRestored(`${workdir}/${name}`)),
   );
@@ -131,11 +138,16 @@ function planRoot(given: Layer, work: readonly Layer[], view: Capture, isWatched
     restoredLinks: files.entries.flatMap(({ type, path: name }) => (type === 'link' && isRestored(`/${name}`) ? name : [])),
     standIns: standInsBelow(workdir),
     links: withTargets(
-      { ...inWork, entries: [...inWork.entries, ...restored, ...unsentLinks].filter(({ type }) => type === 'link') },
+      {
+        ...inWork,
+        entries: [...(dangling.length > 0 ? [] : inWork.entries), ...restored, ...unsentLinks].filter(({ type }) => type === 'link'),
+      },
       workdir,
     ),
+    hasCopies: dangling.some((link) => isCovered(link.path, work)),
     workFolder: view.scope !== undefined && time === undefined ? [] : [{ kind: 'folder', path: '.', mode: 0o755, time }],
     attributes: index?.attributes ?? [],
+    changeTimes: index?.changeTimes ?? [],
     known:
       index && isWatched
         ? { complete: new Set(index.complete), importable: new Set(index.importable), absent: new Set(index.absent) }

@@ -272,7 +272,7 @@ export function createSandboxPool(context: DriverContext): SandboxPool {
         return lend(await open(given, [], planLayers([]), null, { ...view, files: trial }), planLayers(layers), false);
       const canCheck = process.platform === 'linux' && sandbox.cannotWatch !== true && session === undefined;
       const isWatched = record !== undefined && canCheck;
-      const showsNames = view.hasOuterNames && isWatched && sandbox.layouts?.includes('root');
+      const showsNames = view.hasOuterNames && sandbox.layouts?.includes('root');
       const python = pythonLayersOf(given.request.process, sandbox.bindsInPlace !== true);
       const inPlace = layers.filter((layer) => !python.includes(layer));
       const captured = splitCaptured(inPlace, showsNames ? { ...view, hasOuterFiles: true } : view, isWatched);

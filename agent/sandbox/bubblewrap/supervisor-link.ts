@@ -29,9 +29,17 @@ export function listOf(fields: readonly Field[]): Field[] {
 /** The arguments of `start_checks` in checks.pl. */
 export function checkFields(checks: CommandChecks | undefined): Field[] {
   if (checks === undefined) return [];
-  const { usesSystem, home, project, ownPath, attributes, hasUnsentInput, inputType, inputBytes, hasTerminal } = checks;
+  const { usesSystem, home, project, ownPath, attributes, changeTimes, hasUnsentInput, inputType, inputBytes, hasTerminal } = checks;
   const input = [Number(hasUnsentInput), inputType, inputBytes, Number(hasTerminal)];
-  return [usesSystem ? SYSTEM_PATH.source : '', home, project, ownPath, ...listOf(attributes.flat()), ...input];
+  return [
+    usesSystem ? SYSTEM_PATH.source : '',
+    home,
+    project,
+    ownPath,
+    ...listOf(attributes.flat()),
+    ...listOf(changeTimes.flat()),
+    ...input,
+  ];
 }
 
 /** `sourceOf` returns where the supervisor finds a file. */

@@ -3,6 +3,8 @@
 
 my ($O_EXCL, $O_TRUNC, $O_NOFOLLOW, $EXCHANGES) = (0x80, 0x200, $ARCH eq 'x64' ? 0x20000 : 0x8000, 2);
 my $MAX_LINKS = 40;
+# The mask of statx for the basic attributes and the birth time, and the offsets of the times in its answer.
+my ($STATX_WITH_BTIME, $BTIME_AT, $CTIME_AT, $MTIME_AT) = (0xfff, 80, 96, 112);
 # STAND_INS of contract/environments/capture.ts. A path ends at the stand-in of a link, as at that of a file.
 my $STAND_IN_TARGET = '.corpgrid-unsent';
 # How a call uses an entry, if it needs more than its attributes.
@@ -16,8 +18,8 @@ my %FLAGS_AT = (newfstatat => 1, statx => 0, faccessat2 => 1, utimensat => 1, fc
 my ($on_use, $on_file);
 # For a shard. $system matches the system folders, unless they are captured too.
 my ($is_checked, $system);
-# By name and then by path: the size, the time and the mode of a stand-in.
-my %attributes;
+# By name and then by path: the size, the time and the mode of a stand-in, and the `changeTimes` of `CommandChecks`.
+my (%attributes, %change_times);
 # By path: the known folders, those that the command has made, the calls that need no further look, and the uses that were passed on.
 my (%is_folder, %made, %followed, %told, $followed_bytes);
 
@@ -90,6 +92,28 @@ sub use_once {
   # A path through /proc depends on the caller, and one that fails early may lead further later.
   $followed{$key} = 1 if $type && $path !~ m{^/(?:proc|dev)/};
   return;
+}
+
+# The answer of statx, and the time of the last modification in ms.
+sub extended_attributes {
+  my $answer = "\0" x 256;
+  return if syscall($NUMBER->{statx}, $AT_FDCWD, $_[0], $AT_SYMLINK_NOFOLLOW, $STATX_WITH_BTIME, $answer) < 0;
+  my ($seconds, $nanoseconds) = unpack "x$MTIME_AT q L", $answer;
+  return $answer, $seconds * 1000 + $nanoseconds / 1e6;
+}
+
+# Gives uv the user's ctime of an unchanged file, or birth time of a folder (sdk/client/capture/change-times.ts). Returns a handler's answer.
+sub describe_times {
+  my ($pid, $path, $follows, undef, undef, $address) = @_;
+  my $named = $CALLS[$call_number][2] eq 'statx' && $change_times{ $path =~ s{.*/}{}sr } or return;
+  return if readlink("/proc/$pid/exe") !~ m{/uv\z};
+  my ($type, $real) = resolve($pid, $path, $follows);
+  my ($seconds, $nanoseconds, $given_ms) = @{ $named->{$real} or return };
+  my ($answer, $modified_ms) = extended_attributes($real) or return;
+  return if $type ne 'folder' && abs($modified_ms - $given_ms) > 2;
+  substr $answer, 0, 4, pack 'L', $STATX_WITH_BTIME;
+  substr $answer, $type eq 'folder' ? $BTIME_AT : $CTIME_AT, 12, pack 'q L', $seconds, $nanoseconds;
+  return write_memory($pid, $address, $answer) < 0 ? () : 0;
 }
 
 # The kernel opens the interpreter of a script or of an ELF program by itself.
@@ -179,7 +203,8 @@ my %CAPTURE_HANDLERS = (
     my $at = $FLAGS_AT{ $CALLS[$call_number][2] };
     my $follows = 0 + !(defined $at && ($at < 0 || $later[$at] & $AT_SYMLINK_NOFOLLOW));
     my ($is_described, $answer) = %attributes ? describe_stand_in($_[0], $path, $follows, @later) : ();
-    return $is_described ? $answer : use_once($_[0], $path, 'missing', $follows);
+    return $answer if $is_described;
+    return use_once($_[0], $path, 'missing', $follows) // (%change_times ? describe_times($_[0], $path, $follows, @later) : ());
   },
   execute => sub {
     my ($path) = take_path(@_) or return;

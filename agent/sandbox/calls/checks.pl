@@ -7,6 +7,8 @@ my ($MAX_CHECK_BYTES, $CHECK_BATCH, $MAX_FOUND, $MAX_TRIES, $SEARCH_SECONDS) = (
 # The client searches these files for variables and imports. Packages and hidden folders are not the project's own code.
 my $SOURCE = qr{(?:\.(?:py|ipynb|[Rr]|Rmd|jl|[cm]?[jt]sx?|rb|p[lm]|lua|php|(?:ba|z)?sh|slurm|sbatch|pbs|awk|jq|m|[ch](?:pp)?|cc|cu|go|rs|java|[fF]90|s?mk|ya?ml|toml|ini|cfg|conf|properties|class)|[Mm]akefile|Snakefile|/package\.json)\z};
 my $FOREIGN_CODE = qr{/(?:node_modules/|site-packages/|lib/python\d|\.\w)};
+# It searches the other text files only for variables. A larger one is data (`MAX_TEXT_BYTES` of the client's used-sources.ts).
+my ($FOREIGN_TEXT, $MAX_TEXT_BYTES) = (qr{/(?:node_modules/|site-packages/|lib/python\d|\.(?:git|venv|circleci))}, 1 << 20);
 # The path and the name of a package of Node or R.
 my $PACKAGE = qr{^(?|(.*/node(?:_modules|js)?/((?:@[^/]+/)?[^/]+?)(?:\.(?:js|json|node))?)(?:/|\z)|(.*/([^/]+))/(?:DESCRIPTION|Meta/package\.rds)\z)};
 # A program, a shared library, or a module of Perl or Ruby. Python looks for its settings beside its program.
@@ -17,7 +19,7 @@ my $ADDED_BY_USER = qr{^/corpgrid/env/(?!(?:lib64|include|conda-meta)(?:/|\z)|.*
 
 # The fields of `CommandChecks` in ../process-tree.ts. $own_path is emptied when the command has touched it.
 my ($home, $project, $own_path);
-my (@checks, $check_bytes, %sources, %python_folders);
+my (@checks, $check_bytes, %sources, %texts, %python_folders);
 # By the name of a program, library or package: whether any folder has it, and since when each path in the system folders has lacked it.
 my (%found, %unfound);
 
@@ -63,10 +65,20 @@ sub name_as_source {
   return defined $top ? substr $real, length $top : undef;
 }
 
-sub is_script {
-  -f $_[0] && sysopen my $file, $_[0], 0 or return;
-  sysread $file, my $start, 2;
-  return $start eq '#!';
+sub start_of {
+  -f $_[0] && sysopen my $file, $_[0], 0 or return '';
+  sysread $file, my $start, 256;
+  return $start;
+}
+
+# Settings and templates may name variables too. When there are too many files, a pattern stands for those of one type in a folder.
+sub note_text {
+  my ($real, $name) = @_;
+  return if $name =~ (in_work($real) ? $FOREIGN_TEXT : $FOREIGN_CODE);
+  my $text = keys %texts < $MAX_NAMES ? $real : $real =~ s{[^/]*?(\.[^./]*)?\z}{*$1}r;
+  return if $texts{$real} || $texts{$text} || !-f $real || !-s _ || -s _ > $MAX_TEXT_BYTES || index(start_of($real), "\0") >= 0;
+  return tell_use('incomplete', 'sources') if keys %texts >= 2 * $MAX_NAMES || length $text >= 256;
+  $texts{$text} = 1;
 }
 
 sub check_end {
@@ -84,8 +96,8 @@ sub check_end {
   } elsif ($type eq 'file' && !is_own($real) && defined(my $name = name_as_source($real))) {
     # Python does not open a source whose bytecode is current.
     my $source = $real =~ s{/__pycache__(/[^./]+)\.[^/]*\.pyc\z}{$1.py}r;
-    my $is_code = $how == $STARTS || $source =~ $SOURCE || $name =~ m{/[^./]+\z} && is_script($real);
-    return if !($is_code && $name !~ $FOREIGN_CODE) && $name !~ m{/\.env(?:\.\w+)?\z};
+    my $is_code = $how == $STARTS || $source =~ $SOURCE || $name =~ m{/[^./]+\z} && start_of($real) =~ /^#!/;
+    return note_text($real, $name) if !($is_code && $name !~ $FOREIGN_CODE) && $name !~ m{/\.env(?:\.\w+)?\z};
     if (keys %sources < $MAX_NAMES && length $source < 256) { $sources{$source} = 1 }
     elsif (!$sources{$source}) { tell_use('incomplete', 'sources') }
   }
@@ -150,13 +162,15 @@ sub set_up_checks {
 # Begins the checks of a command, and returns the path of its standard input.
 sub start_checks {
   (my $input_path, my $pattern, $home, $project, $own_path, my @fields) = @_;
-  my @attributes = take_list(\@fields);
-  %attributes = ();
-  while (my ($path, @values) = splice @attributes, 0, 4) { $attributes{ $path =~ s{.*/}{}sr }{$path} = \@values }
+  for my $known (\%attributes, \%change_times) {
+    my @list = take_list(\@fields);
+    %$known = ();
+    while (my ($path, @values) = splice @list, 0, 4) { $known->{ $path =~ s{.*/}{}sr }{$path} = \@values }
+  }
   $system = $pattern && qr/$pattern/;
   forget_uses();
   forget_connections();
-  %found = %unfound = %sources = %python_folders = ();
+  %found = %unfound = %sources = %texts = %python_folders = ();
   $check_bytes = 0;
   return start_input($input_path, @fields);
 }
@@ -198,5 +212,6 @@ sub take_checks {
     map({ "unfound\0$_" } unfound_before(now())),
     map({ "connection\0$_" } unserved_addresses()),
     map({ "source\0$_" } sort keys %sources),
+    map({ "text\0$_" } sort keys %texts),
     $own_path ne '' && !$has_hidden ? "untouched\0" : ();
 }

@@ -36,6 +36,7 @@ export function baseOf(first: FirstUpload, secrets: SecretFiles, isWhole: boolea
     scope: first.view.scope,
     hasSystem: isWhole,
     replaced: builtPrefixes(first),
+    linkedFolders: disk.linkedFolders,
   };
   const webhooks = packing.leftOut.flatMap((entry) => (entry.reason === REASONS.webhook ? path.join(workdir, entry.path) : []));
   function maySend(location: string): boolean {

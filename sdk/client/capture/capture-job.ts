@@ -75,6 +75,7 @@ export class JobCapture {
       captureList: this.#listName,
       outFolders: [...disk.written],
       outerLinks: [...new Set([...disk.excluded.links, ...inProject])],
+      linkedFolders: [...disk.linkedFolders],
       ...ofWhole,
     };
   }
@@ -97,7 +98,9 @@ export class JobCapture {
     }
     const isSent = ({ path: name }: LeftOut): boolean => tree.has(path.resolve(base.workdir, name));
     if (this.#preset !== undefined) packing.leftOut.splice(0, Infinity, ...packing.leftOut.filter((each) => !isSent(each)));
-    await this.#announce(files, renewed === undefined ? 'what the command may look at' : 'what earlier runs needed');
+    // Folders and links alone are not worth a message.
+    if (isCapturedInAdvance(job) || renewed !== undefined || tree.files.size + list.listed.length + list.imported.length > 0)
+      await this.#announce(files, renewed === undefined ? 'what the command may look at' : 'what earlier runs needed');
     return this.#adopt(files, renewed === undefined && Object.values(base.environment?.outerCode ?? {}).flat().length === 0);
   }
 

@@ -13,6 +13,7 @@ import { bundleLimit } from '../pack/walk-tree.ts';
 import type { CaptureBase } from './capture-base.ts';
 import type { CaptureList } from './capture-list.ts';
 import { type CapturedTrees, selectFiles, treesOf } from './captured-tree.ts';
+import { changeTimesOf } from './change-times.ts';
 import type { Difference } from './checked-shard.ts';
 import { packStandIns, restoredLinks, selectStandIns, type StandIns } from './stand-ins.ts';
 import type { UserDisk } from './user-disk.ts';
@@ -95,7 +96,8 @@ export class CapturedFiles {
     const inProject = isEmpty ? [] : [await packTree(packing, 'captured files of the project', project)];
     const absent = this.list.absent.filter((location) => !disk.isWrittenByCli(location)).sort();
     const links = restoredLinks(this.base, this.tree.links.keys());
-    const outside = await packTree(packing, 'captured files', root, [packStandIns(this.base, this.standIns, { absent, links })]);
+    const index = { absent, links, changeTimes: changeTimesOf(this.list.used, this.tree) };
+    const outside = await packTree(packing, 'captured files', root, [packStandIns(this.base, this.standIns, index, this.list.withheld)]);
     return [...inProject, { ...outside, readOnly: true }];
   }
 }

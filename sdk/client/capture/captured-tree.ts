@@ -59,7 +59,10 @@ export async function selectFiles(
   const realHome = capture.scope === undefined ? tree.follow(capture.home) : ifPossible(() => realpathSync(capture.home));
   if (realHome !== undefined && list.listed.includes(realHome)) checkHome(tree, realHome, list.listed);
 
-  for (const link of tree.links.keys()) disk.excluded.addLinksTo(link);
+  for (const link of tree.links.keys()) {
+    disk.excluded.addLinksTo(link);
+    disk.noteLink(link);
+  }
   for (const entries of [tree.files, tree.links, tree.folders])
     for (const location of entries.keys()) if (belongsToMachine(location) || !maySend(location)) entries.delete(location);
   for (const file of tree.files.values()) {

@@ -37,8 +37,10 @@ const SHARED_KINDS = ['checked', 'source', 'packages'];
 export function checkMerged({ observations, unwatched }: JobWatchRecord, origin: JobOrigin): CheckedShard[] {
   const checker = new ShardChecker(origin);
   const shared = observations.filter(({ kind }) => SHARED_KINDS.includes(kind));
+  // Each shard may have a text file of its own, and each group repeats the shared observations.
+  const firstWithText = observations.find(({ kind }) => kind === 'text')?.shard ?? 0;
   const shards = Array.from(
-    Map.groupBy(observations, ({ shard }) => shard),
+    Map.groupBy(observations, ({ kind, shard }) => (kind === 'text' ? firstWithText : shard)),
     ([shard, own]) => {
       const all = [...own, ...shared].map(({ kind, subject, detail }): Observation => [kind, subject, detail]);
       const checked = checker.check({ shard, seconds: null, output: null, device: null }, [

@@ -144,7 +144,7 @@ export class ShardChecker {
   #named(observations: readonly Observation[]): Difference[] {
     if (!this.#searchesSources(observations)) return [];
     const packages = this.#packagesOf(observations);
-    const { variables, modules } = this.#sources.needsOf(subjectsOf(observations, 'source'));
+    const { variables, modules } = this.#sources.needsOf(subjectsOf(observations, 'source'), subjectsOf(observations, 'text'));
     const present = new Set(packages.flatMap((subject) => subject.slice(subject.indexOf('\n') + 1).split('/')));
     const absent = packages.length === 0 ? [] : modules.filter((name) => !present.has(name));
     const software = absent.flatMap((name) => (this.#systemModules ??= systemModules(this.disk)).get(name) ?? []);

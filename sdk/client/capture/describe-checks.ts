@@ -90,7 +90,7 @@ export function describeChecks(shards: readonly CheckedShard[], origin: JobOrigi
   const isRestored = (name: string): boolean =>
     origin.outerLinks?.some((link) => pathBelow(link, path.join(origin.root, name)) !== null) === true;
   const copies = origin.scope === 'user' ? (origin.copies ?? []).filter((name) => !isRestored(name)) : [];
-  if (copies.length > 0) notes.push(`not checked: --input has followed a link, so the shards had a copy of ${listed(copies)}`);
+  if (copies.length > 0) notes.push(`not checked: --input or --output has followed a link, so the shards had a copy of ${listed(copies)}`);
   const differences = [...new Set(shards.flatMap(differencesOf))];
   if (differences.length === 0) return { warnings: [], notes };
   const next = shards.find(isMarked)?.shard;

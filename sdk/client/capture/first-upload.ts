@@ -116,6 +116,7 @@ export async function firstUploadOf(given: GivenUpload): Promise<FirstUpload> {
   const shown = inRoot.filter((location) => !hidden.includes(location));
   const unnamed = isKeyed && !namesDownloads(workdir, job.run, shown.length > 0) ? shown : [];
   const disk = new UserDisk(workdir, home, [...hidden, ...unnamed], undefined, job.exclude);
+  for (const [link] of shardFiles.flatMap(({ links = [] }) => links)) disk.noteLink(link);
   const hidesDownloads = unnamed.length > 0 || undefined;
   return { ...given, disk, hidesDownloads, sent, others: new Set(others), shardFolders, ownFiles: [...shared, ...shardFiles] };
 }

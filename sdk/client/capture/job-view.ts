@@ -48,6 +48,7 @@ export function startView(packing: Packing, job: FileWork, environment: PackedEn
         captureList: listName,
         outFolders: [...first.disk.written],
         hidesDownloads: first.hidesDownloads,
+        linkedFolders: [...first.disk.linkedFolders],
         withheldVariables: [...settings.withheld],
         replaced: builtPrefixes(first),
         movedLibraries: environment?.movedLibraries,

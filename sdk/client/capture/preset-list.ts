@@ -1,12 +1,16 @@
 import { lstatSync } from 'node:fs';
 import path from 'node:path';
 
+import { isHomeCache } from '#contract/environments/machine-paths.ts';
 import { MIB } from '#contract/primitives.ts';
 import { ifPossible } from '#runtime/errors.ts';
+import { literalStartOf } from '#runtime/files/glob.ts';
+import { parentsOf } from '#runtime/files/relative-path.ts';
 
 import { sharedReason } from '../installed/installation-folder.ts';
 import { isCapturedInAdvance } from '../pack/capture-obstacle.ts';
 import { pathBelow } from '../pack/find-inputs.ts';
+import { isPersonalFolder } from '../pack/workdir/user-setup.ts';
 import { type CaptureList, listsProject } from './capture-list.ts';
 import { type FirstUpload, isRepeatable, trialObstacle } from './first-upload.ts';
 
@@ -51,10 +55,43 @@ function searchedByPrograms(first: FirstUpload): Pick<Preset, 'used' | 'listed'>
   };
 }
 
+/** The links to folders that the first upload lacks: those that lead to outputs, and all visible ones if nothing can add them later. */
+function linkedFolders(first: FirstUpload): Pick<Preset, 'used' | 'listed'> {
+  const { packing, job, spec, view, workdir, disk, others } = first;
+  const hasOwnPaths = view.scope === 'user' && view.workdir === workdir && process.platform === 'linux' && job.workdir !== false;
+  const steps = (job.outputs ?? []).flatMap((pattern) => parentsOf(`${literalStartOf(pattern)}/`));
+  const named = steps.map((step) => path.join(workdir, step));
+  const partial = new Set(isRepeatable(first) ? [] : packing.leftOut.map((entry) => path.dirname(path.join(workdir, entry.path))));
+  const visible = [...partial].flatMap((folder) =>
+    (disk.entriesIn(folder) ?? []).flatMap((entry) =>
+      entry.isSymbolicLink() && entry.name[0] !== '.' ? path.join(folder, entry.name) : [],
+    ),
+  );
+  const isUnsentLink = (location: string): boolean =>
+    Boolean(pathBelow(workdir, location)) && !others.has(location) && ifPossible(() => lstatSync(location).isSymbolicLink()) === true;
+  const found = { used: [] as string[], listed: [] as string[] };
+  for (const location of hasOwnPaths ? new Set([...named, ...visible]) : []) {
+    const { real = '', stats } = disk.find(location) ?? {};
+    if (!stats?.isDirectory() || !parentsOf(`${location}/`).some(isUnsentLink) || disk.excluded.has(location)) continue;
+    // A build tool's link would make its whole cache count.
+    const isCache = isHomeCache(pathBelow(first.home, real) ?? '');
+    if (sharedReason(real) !== undefined || (isCache && !named.includes(location))) continue;
+    // The names in a hidden folder need consent.
+    const isHidden = /(^|\/)\.(?!\.(\/|$))/.test(path.relative(workdir, real));
+    // The dot makes the selection follow the link.
+    found.used.push(`${location}/.`, real);
+    const needsNames = !isRepeatable(first) && spec.cache !== true && !isHidden && !isPersonalFolder(real);
+    if (needsNames && disk.namesIn(real).length <= MAX_DOWNLOADS.entries) found.listed.push(real);
+  }
+  return found;
+}
+
 export function presetOf(first: FirstUpload): Preset | undefined {
   if (isCapturedInAdvance(first.job)) return undefined;
   const { roots = [], files = [] } = first.environment?.outerCode ?? {};
-  const { used, listed } = searchedByPrograms(first);
+  const parts = [searchedByPrograms(first), linkedFolders(first)];
+  const used = parts.flatMap((part) => part.used);
+  const listed = parts.flatMap((part) => part.listed);
   const imported = [...new Set([...roots, ...files.map((file) => path.dirname(first.disk.find(file)?.real ?? file))])];
   return used.length + roots.length + files.length === 0 ? undefined : { used: [...used, ...roots, ...files], listed, imported };
 }

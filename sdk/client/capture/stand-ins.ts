@@ -131,8 +131,12 @@ export function restoredLinks({ workdir, view, others }: FirstUpload, captured: 
   });
 }
 
-/** Java, `ls -l` and searches look at each entry of a folder, without reading it. */
-function attributesOfSecrets({ packing, workdir }: FirstUpload, entries: StandIns['entries']): Pick<CaptureIndex, 'attributes'> {
+/** Java, `ls -l` and searches look at each entry of a folder, without reading it. `found` are the secrets that trials have met. */
+function attributesOfSecrets(
+  { packing, workdir }: FirstUpload,
+  entries: StandIns['entries'],
+  found: ReadonlySet<string>,
+): Pick<CaptureIndex, 'attributes'> {
   const withheld = new Set(packing.leftOut.flatMap(({ path: name, reason }) => (reason === REASONS.secret ? name : [])));
   const attributes = [...entries].flatMap(([location, type]): NonNullable<CaptureIndex['attributes']> => {
     const base = path.basename(location);
@@ -141,7 +145,7 @@ function attributesOfSecrets({ packing, workdir }: FirstUpload, entries: StandIn
     const name = inProject ?? location;
     const isSecret =
       inProject === null ? isCandidate && isSecretName(base) : withheld.has(name) || (base.startsWith('.') && isSecretPath(base));
-    if (!isSecret) return [];
+    if (!isSecret && !found.has(location)) return [];
     const stats = ifPossible(() => lstatSync(location));
     // A stand-in would fail the test whether it can be executed.
     return stats === undefined || stats.mode & 0o111 ? [] : [[name, stats.size, Math.floor(stats.mtimeMs), stats.mode]];
@@ -153,7 +157,8 @@ function attributesOfSecrets({ packing, workdir }: FirstUpload, entries: StandIn
 export function packStandIns(
   first: FirstUpload,
   { entries, ...folders }: StandIns,
-  { absent, links: restored }: Pick<CaptureIndex, 'absent' | 'links'>,
+  { links: restored, ...given }: Pick<CaptureIndex, 'absent' | 'links' | 'changeTimes'>,
+  withheld: readonly string[] = [],
 ): PackedObject {
   const [complete = [], importable = []] = [folders.complete, folders.importable].map((all) =>
     all.map((each) => inShard(first, each)).sort(),
@@ -164,7 +169,13 @@ export function packStandIns(
   );
   const links = [...restored, ...unsentLinks];
   const index = Buffer.from(
-    JSON.stringify({ complete, importable, absent, links, ...attributesOfSecrets(first, entries) } satisfies CaptureIndex),
+    JSON.stringify({
+      complete,
+      importable,
+      ...given,
+      links,
+      ...attributesOfSecrets(first, entries, new Set(withheld)),
+    } satisfies CaptureIndex),
   );
   const file = (name: string, size: number, sha256: string): Entry => ({ type: 'file', path: name, size, sha256, executable: false });
   const listed = [file(CAPTURE_INDEX, index.length, sha256Of(index))];

@@ -63,6 +63,7 @@ export async function tryShard(
     signal,
   );
   if (all === undefined) throw new Error('a trial needs a host');
+  for (const location of all.used) disk.noteLink(location);
   const moved = own && !own.links ? movedFile(path.join(workdir, own.path), own.location) : undefined;
   const ownPaths = new Set(own === undefined ? [] : [path.join(workdir, own.path), ...linked]);
   const isOwn = (location: string): boolean => parentsOf(`${location}/`).some((step) => ownPaths.has(step));
@@ -73,8 +74,10 @@ export async function tryShard(
   const mounted = inputs.filter((input) => awaited.every((each) => pathBelow(input, each) === null));
   const isLacked = (location: string): boolean => base.maySend(location) && mounted.every((input) => pathBelow(input, location) === null);
   // A search of the PATH passes through folders, which alone are no reason to need a sandbox with the user's root.
+  const ends = all.used.flatMap((location) => (isOuter(location) || isOwn(location) ? [] : (disk.find(location)?.real ?? [])));
   const needsOuter =
-    view.scope === undefined || [...all.files, ...all.listed, ...awaited].some((each) => each !== '/' && isOuter(each) && isLacked(each));
+    view.scope === undefined ||
+    [...all.files, ...all.listed, ...awaited, ...ends].some((each) => each !== '/' && isOuter(each) && isLacked(each));
   const isKept = (location: string): boolean => !isOwn(location) && isLacked(location) && (needsOuter || !isOuter(location));
   const trial = {
     ...all,

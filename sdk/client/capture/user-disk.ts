@@ -1,7 +1,7 @@
 import { type Dirent, readdirSync, realpathSync, type Stats } from 'node:fs';
 import path from 'node:path';
 
-import { belongsToMachine, pathIn } from '#contract/environments/machine-paths.ts';
+import { belongsToMachine, linkedFolderOf, pathIn } from '#contract/environments/machine-paths.ts';
 import { isClientRecord, REPLACED_FOLDER } from '#contract/jobs/results-layout.ts';
 import { ifPossible } from '#runtime/errors.ts';
 import { type Mounts, mountsOfSystem } from '#runtime/os/mounts.ts';
@@ -22,7 +22,11 @@ export function isOrdinary(entry: Dirent | Stats): boolean {
 export class UserDisk extends LocalDisk {
   /** What the user has hidden from shards. */
   readonly excluded: ExcludedPaths;
+  /** As in `JobOrigin`. It grows with `noteLink`. */
+  readonly linkedFolders: string[] = [];
   readonly #written: ReadonlySet<string>;
+  readonly #workdir: string;
+  readonly #home: string;
 
   /**
    * @param written the folders and files to which the CLI writes
@@ -42,6 +46,15 @@ export class UserDisk extends LocalDisk {
     );
     this.#written = new Set([...written.filter((location) => pathBelow(workdir, location)), path.join(workdir, REPLACED_FOLDER), SCANS]);
     this.excluded = new ExcludedPaths(workdir, exclude);
+    this.#workdir = workdir;
+    this.#home = own[1] ?? home;
+  }
+
+  /** Learns where this path leads, if it is a link of the project. */
+  noteLink(location: string): void {
+    const end = pathBelow(this.#workdir, location) ? this.find(location)?.real : undefined;
+    const folder = end && pathBelow(this.#workdir, end) === null ? linkedFolderOf(end, this.#home) : undefined;
+    if (folder !== undefined && !this.linkedFolders.includes(folder)) this.linkedFolders.push(folder);
   }
 
   /** Whether this run writes to this path of the project, or it is in the CLI's cache. Neither is captured. */

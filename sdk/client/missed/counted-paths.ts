@@ -1,7 +1,7 @@
 import { statSync } from 'node:fs';
 import path from 'node:path';
 
-import { isHomeCache, isSystemPath, surroundingsOf } from '#contract/environments/machine-paths.ts';
+import { isHomeCache, isOnWayOrIn, isSystemPath, surroundingsOf } from '#contract/environments/machine-paths.ts';
 import { ifPossible } from '#runtime/errors.ts';
 
 import { isSecretPath } from '../file-rules/secrets.ts';
@@ -38,6 +38,7 @@ export function counts(location: string, origin: JobOrigin, home: string): boole
   if (pathBelow(root, location) !== null && !(isHidden && pathBelow(root, home) !== null)) return !isBare;
   if (scope === 'project') return false;
   if (inHome === null) return hasSystem || !isSystemPath(location) || pathBelow(surroundingsOf(root), location) !== null;
+  if (isOnWayOrIn(origin.linkedFolders ?? [], location)) return true;
   // Software has modules such as token.py, so there only `SecretFiles` decides.
   if (isHomeCache(inHome) || (inHome.startsWith('.') && !INSTALLED.test(inHome) && isSecretPath(`${inHome}/`) && !isEmpty(location)))
     return false;

@@ -2,6 +2,7 @@ import path from 'node:path';
 
 import { z } from 'zod';
 
+import { MIB } from '#contract/primitives.ts';
 import { ifPossible } from '#runtime/errors.ts';
 import { openSync } from '#runtime/files/file-platform.ts';
 import { pathProblem } from '#runtime/files/relative-path.ts';
@@ -19,8 +20,12 @@ const USES_ENVIRONMENT = sharedPattern('usesEnvironment');
 const VARIABLE_READ = new RegExp(sharedPattern('variableRead'), 'g');
 /** The files in which `$NAME` is a variable of the environment, by their path or their first line. */
 const EXPANDS_VARIABLES = /(\.((ba|z)?sh|slurm|sbatch|pbs|mk|ya?ml)|[Mm]akefile|\.env(\.\w+)?)$|^#!.*sh\b/;
-/** Only `${NAME}` reads a variable in these. */
-const SETTINGS = /\.(toml|ini|cfg|conf|properties)$/;
+const SETTINGS = /\.(toml|ini|cfg|conf|properties|ya?ml)$/;
+/** Many tools open these, which name the variables of other tools. Only `${NAME}` counts in them. */
+const OF_TOOLS = /(^|\/)(pyproject\.toml|tox\.ini|setup\.cfg)$/;
+/** Build tools copy these, whose examples name variables. */
+const DOCUMENTATION = /(^|\/)(README|CHANGELOG|CONTRIBUTING)[^/]*$|\.(example|sample)$/i;
+const MAX_TEXT_BYTES = MIB;
 const COMPILED = /^(\x7fELF|\xca\xfe\xba\xbe)/;
 /** A script that a shell reads, whatever its name. */
 const SHELL_SCRIPT = /(?<=\b(?:(?:ba|da|z)?sh|source) +(?:-\w+ +)*)[\w.][\w./-]*/g;
@@ -41,6 +46,7 @@ export class UsedSources {
   readonly #disk: LocalDisk;
   readonly #scripts: readonly string[];
   readonly #known = new Map<string, Needs>();
+  readonly #knownTexts = new Map<string, string[]>();
 
   constructor(origin: JobOrigin, disk: LocalDisk) {
     this.#origin = origin;
@@ -49,29 +55,49 @@ export class UsedSources {
   }
 
   /** What the command and these files name. Their paths start at the project. */
-  needsOf(sources: readonly string[]): Needs {
-    const own = sources.filter(
-      (name) => pathProblem(name.replace(/^(\.\.\/)+/, '')) === null && !/[\\:]/.test(name) && !isPackageFile(name),
-    );
+  needsOf(sources: readonly string[], texts: readonly string[]): Needs {
+    const isOwn = (name: string): boolean =>
+      pathProblem(name.replace(/^(\.\.\/)+/, '')) === null && !/[\\:]/.test(name) && !isPackageFile(name);
+    const own = sources.filter(isOwn);
+    const inTexts = this.#origin.withheldVariables?.length ? texts.filter(isOwn).flatMap((name) => this.#variablesIn(name)) : [];
     const all = ['', ...this.#scripts, ...own].map((name) => this.#needsOfFile(name));
     const ownModules = new Set(own.flatMap((name) => name.replace(/\.py$/, '').split('/')));
     return {
-      variables: [...new Set(all.flatMap(({ variables }) => variables))],
+      variables: [...new Set([...all.flatMap(({ variables }) => variables), ...inTexts])],
       modules: [...new Set(all.flatMap(({ modules }) => modules))].filter((name) => !ownModules.has(name)),
     };
+  }
+
+  /** The withheld variables to which a text file refers, or the files that a pattern of a record stands for. */
+  #variablesIn(subject: string): string[] {
+    const known = this.#knownTexts.get(subject);
+    if (known !== undefined) return known;
+    const { dir, name, ext } = path.parse(path.resolve(this.#origin.root, subject));
+    const names = name === '*' ? this.#disk.namesIn(dir).filter((each) => path.extname(each) === ext) : [name + ext];
+    const variables = names.flatMap((each) => {
+      const file = DOCUMENTATION.test(each) ? undefined : this.#disk.find(path.join(dir, each));
+      const text = (file && file.stats.size <= MAX_TEXT_BYTES && ifPossible(() => excerptOf(file, []))) || '';
+      return this.#unsetIn(text).filter((variable) => refersTo(variable, text));
+    });
+    this.#knownTexts.set(subject, [...new Set(variables)]);
+    return variables;
+  }
+
+  /** The withheld variables that occur in a text. A command may set one for the script that it starts. */
+  #unsetIn(text: string): string[] {
+    const { command = '', withheldVariables = [] } = this.#origin;
+    const mentioned = withheldVariables.filter((variable) => /^\w+$/.test(variable) && text.includes(variable));
+    return mentioned.filter((variable) => !new RegExp(String.raw`\b${variable}=(?!["']?\$\{?${variable}\b)`).test(command));
   }
 
   /** The empty name stands for the command. */
   #needsOfFile(name: string): Needs {
     const known = this.#known.get(name);
     if (known !== undefined) return known;
-    const { command = '', withheldVariables = [] } = this.#origin;
+    const { command = '' } = this.#origin;
     const isPackage = path.posix.basename(name) === 'package.json';
     const text = name === '' ? command : isPackage ? scriptsNamedBy(command, this.#textOf(name)) : this.#textOf(name);
-    const searched = text.includes('BaseSettings') ? text.toUpperCase() : text;
-    const mentioned = withheldVariables.filter((variable) => /^\w+$/.test(variable) && searched.includes(variable));
-    // A command may set a variable for the script that it starts.
-    const unset = mentioned.filter((variable) => !new RegExp(String.raw`\b${variable}=(?!["']?\$\{?${variable}\b)`).test(command));
+    const unset = this.#unsetIn(text.includes('BaseSettings') ? text.toUpperCase() : text);
     const firstLine = text.slice(0, 200).split('\n', 1).join('');
     const expands = this.#scripts.includes(name) || [name, firstLine].some((each) => EXPANDS_VARIABLES.test(each));
     const variables = name === '' || isPackage ? unset.filter((each) => hasWord(text, each)) : variablesReadBy(name, text, unset, expands);
@@ -134,7 +160,8 @@ function variablesReadBy(name: string, text: string, mentioned: readonly string[
     return mentioned.filter((variable) =>
       name.startsWith('../') ? has('getenv\0') && has(`\0${variable}\0`) : has(`(?<!_)${variable}(?!_)`),
     );
-  if (SETTINGS.test(name)) return mentioned.filter((variable) => has(String.raw`(\$\{\??|env:)${variable}\b`));
+  if (OF_TOOLS.test(name)) return mentioned.filter((variable) => has(String.raw`(\$\{\??|env:)${variable}\b`));
+  if (SETTINGS.test(name)) return mentioned.filter((variable) => refersTo(variable, code) || (expands && isExpanded(variable, code)));
   const read = new Set(USES_ENVIRONMENT.test(code) ? code.match(VARIABLE_READ) : []);
   // A library may get the name as an argument, or take it from a field of pydantic's settings.
   const isNamed = (variable: string): boolean =>
@@ -146,4 +173,12 @@ function variablesReadBy(name: string, text: string, mentioned: readonly string[
 function isExpanded(variable: string, script: string): boolean {
   const use = String.raw`(\$[{(]?#?|(printenv|ifn?def|origin|-v) +)${variable}\b`;
   return new RegExp(use).test(script) && !new RegExp(String.raw`^(export )?${variable} *:?=(?!.*${use})`, 'm').test(script);
+}
+
+/** Settings and templates have no common syntax. A variable counts where it is expanded or is a whole value, but not as a word of a sentence. */
+function refersTo(variable: string, text: string): boolean {
+  const expanded = String.raw`(\$[{(]{0,2}\??|[%@{]|\{[{%][^{}\n]{0,80}\b|\b(env|ENV|Env|environ)\W{1,3})${variable}\b`;
+  const quoted = String.raw`["'>]${variable}["'<](?! *:)`;
+  const bare = String.raw`(^|[:=[,-]) *${variable} *(\r?$|[\]}#])`;
+  return new RegExp(`${expanded}|${quoted}|${bare}`, 'm').test(text.replaceAll(/^[ \t]*(#|\/\/) .*/gm, ''));
 }

@@ -25,7 +25,7 @@ export const JobOrigin = z.object({
   /** For each input that is not at the same path below `root`: its path in a shard, and its local path. */
   moved: z.array(z.tuple([z.string(), z.string()])),
   outFolders: z.array(z.string()),
-  /** The shared inputs of the project that are links or behind one, and of which a shard has copies. */
+  /** The shared inputs and the folders of outputs in the project that are links or behind one, and of which a shard has copies. */
   copies: z.array(z.string()).optional(),
   /** The shards lack the names of the earlier downloads, although they take the project's listing for complete. */
   hidesDownloads: z.literal(true).optional(),
@@ -53,6 +53,8 @@ export const JobOrigin = z.object({
   exclude: z.array(z.string()).optional(),
   /** The links that a repair or a capture has sent. Behind them `exclude` applies too, and behind one of the project a secret counts. */
   outerLinks: z.array(z.string()).optional(),
+  /** The `linkedFolderOf` each such link of the project, and of those that lead to the shards' files. */
+  linkedFolders: z.array(z.string()).optional(),
   /** The names of the user's variables that a command may need, but that its shards do not get. */
   withheldVariables: z.array(z.string()).optional(),
   /** The name of its list in the client's cache. */
@@ -116,7 +118,7 @@ export function originOf(packing: Packing, job: FileWork, shardFiles: readonly F
     moved: [...shared, ...new Set(shardFiles)]
       .filter((file) => file.location !== path.join(root, file.path))
       .map((file) => [file.path, file.location]),
-    copies: shared.flatMap(({ path: name, location }) => (isLinked(name, location) ? name : [])),
+    copies: shared.flatMap(({ path: name, location }) => (isLinked(name, location) ? name : [])).concat(packing.linkedOutputs),
     outFolders: [...written.keys()],
     leftOut: leftOutLines(packing.leftOut.filter((each) => isLeftToCheck(each) && !TOOL_FILE.test(each.path))),
     isBare: workdir === false || root !== given,

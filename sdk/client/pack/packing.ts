@@ -97,6 +97,8 @@ export class Packing {
   readonly warnings: string[] = [];
   /** The inputs outside the working directory that a shard also has at their relative paths, such as `../data`. */
   readonly outerInputs: OuterInput[] = [];
+  /** The folders of outputs that are links or behind one, and for which the working directory has an empty folder. */
+  readonly linkedOutputs: string[] = [];
   /** What the client itself has written or will write, by absolute path, each with its entry of `outFolders`. `findWritten` fills it. */
   readonly written = new Map<string, { readonly destination: string; readonly reason: string }>();
   /** The absolute paths of the files that were read. */

@@ -1,8 +1,7 @@
-import { lstatSync, readlinkSync, type Stats } from 'node:fs';
+import { lstatSync, type Stats } from 'node:fs';
 import { posix as path } from 'node:path';
 
 import type { TreeFiles } from '#agent/sandbox/process-tree.ts';
-import { followLinks } from '#contract/data/input-links.ts';
 import { OUTER_OUTPUTS } from '#contract/environments/capture.ts';
 import { declaredBy } from '#contract/jobs/results-layout.ts';
 import { ifPossible } from '#runtime/errors.ts';
@@ -13,6 +12,7 @@ import type { CapturedLayers } from '../captured-layers.ts';
 import { walkFolder } from '../walk-folder.ts';
 import { CACHE_TAGS } from '../working-directory.ts';
 import { CACHE_FOLDER, leadsToUser } from './outer-writes.ts';
+import { presentLinksOf } from './shared-links.ts';
 
 /** Finds the outputs that a command has written through a link which leads out of its working directory. No search collects them. */
 
@@ -43,17 +43,14 @@ const isVisible = (name: string): boolean => name.split('/').every((part) => !pa
 
 /** Returns those of the first such link. @param isGiven whether a file is as the command got it, or is collected in another way */
 export async function writesBehindLinks(
-  { workdir, outside, changes }: TreeFiles,
-  { links, plan, view }: CapturedLayers,
+  files: TreeFiles,
+  captured: CapturedLayers,
   isGiven: (location: string, stats: Stats) => boolean,
   patterns: readonly string[],
 ): Promise<LinkedWrites | undefined> {
-  function targetOf(step: string): string | undefined {
-    if (step === view.workdir) return undefined;
-    if (leadsToUser([step], view.workdir)) return ifPossible(() => readlinkSync(workdir + step.slice(view.workdir.length)));
-    const entry = plan.entries.get(step.slice(1));
-    return ifPossible(() => readlinkSync(`${outside}${step}`)) ?? (entry?.kind === 'link' ? entry.target : undefined);
-  }
+  const { workdir, outside, changes } = files;
+  const { links, view } = captured;
+  const { realOf } = presentLinksOf(files, captured);
   const given = new Set(links.entries.flatMap((entry) => (entry.type === 'link' ? entry.path : [])));
   // The search for outputs refuses a link of the command, unless only a wildcard leads through it.
   const written = patterns.some((pattern) => pattern.includes('/')) ? await leavesAt(changes ?? workdir) : [];
@@ -64,7 +61,7 @@ export async function writesBehindLinks(
   const leavesByEnd = new Map<string, Map<string, Stats>>();
   for (const link of new Set([...given, ...made])) {
     if (!isSwept(link) && !isDeclared(link) && patternsBehind(named, link).length === 0) continue;
-    const end = followLinks(path.join(view.workdir, link), targetOf);
+    const end = realOf(path.join(view.workdir, link));
     if (end === undefined || leadsToUser([end], view.workdir)) continue;
     const leaves = leavesByEnd.get(end) ?? (await leavesAt(`${outside}${end}`));
     leavesByEnd.set(end, leaves);

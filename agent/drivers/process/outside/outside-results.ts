@@ -1,4 +1,4 @@
-import { lstatSync, readlinkSync, type Stats } from 'node:fs';
+import { lstatSync, type Stats } from 'node:fs';
 import path from 'node:path';
 
 import { hasTime, type Observed, type WorkEntry } from '#agent/sandbox/process-tree.ts';
@@ -15,7 +15,7 @@ import type { BorrowedSandbox } from '../sandbox-pool.ts';
 import { writesBehindLinks } from './linked-writes.ts';
 import { leadsToUser, outerWrites } from './outer-writes.ts';
 import { resultsInTmp } from './results-in-tmp.ts';
-import { sharedLinksOf } from './shared-links.ts';
+import { presentLinksOf, sharedLinksOf } from './shared-links.ts';
 
 /** Finds the results that a successful command has left outside its working directory. */
 
@@ -66,8 +66,8 @@ export async function lostResults(
   const { outside, seenAs = [] } = tree.files();
   if (outside === undefined || captured === undefined) return null;
   const { ends: sharedEnds, targetOf } = sharedLinksOf(captured);
-  const isKept = (link: string): boolean =>
-    ifPossible(() => readlinkSync(tree.files().workdir + link.slice(captured.view.workdir.length))) === targetOf(link);
+  const present = presentLinksOf(tree.files(), captured);
+  const isKept = (link: string): boolean => present.targetOf(link) === targetOf(link);
   const collectedEnds = [...new Set([...sharedEnds].flatMap(([link, end]) => (isKept(link) ? end : [])))];
   let movedByName: Map<string, WorkEntry[]> | undefined;
   function isInput(location: string, stats: Stats): boolean {

@@ -1,5 +1,5 @@
 import type { FileWork } from '#contract/jobs/job-file.ts';
-import { lstatSync, path } from '#runtime/files/file-platform.ts';
+import { lstatSync, path, realpathSync } from '#runtime/files/file-platform.ts';
 import { literalStartOf } from '#runtime/files/glob.ts';
 import { parentsOf, pathProblem } from '#runtime/files/relative-path.ts';
 
@@ -32,6 +32,7 @@ export function addOutputFolders(
     const isBehindLink = tree.others.some(({ type, path: name }) => type === 'link' && folder.startsWith(`${name}/`));
     if (isBehindLink || tree.files.some(isSent) || tree.others.some(isSent)) continue;
     tree.others.push({ type: 'folder', path: folder });
+    if (realpathSync(path.join(root, folder)) !== path.join(root, folder)) packing.linkedOutputs.push(folder);
   }
 }
 

@@ -62,6 +62,7 @@ for (const kind of KINDS)
           'listing data',
           `missing ${name}`,
           'replaced new',
+          'text data/a.csv',
         ]);
       }
     });

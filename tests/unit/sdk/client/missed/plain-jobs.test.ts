@@ -68,9 +68,9 @@ describe.runIf(process.platform === 'linux')('a plain job', () => {
     expect((await judge([[line]], settings)).split('. Add ')[1]).toEqual(options);
   });
 
-  it('fails for a secret in a visible folder of the home folder, and does not advise to send it', async () => {
+  it('fails for a secret in a visible folder of the home folder, and offers to send it', async () => {
     const text = await judge([['unsent ~/notes/keys.yaml']], {});
-    expect([text.includes('keys.yaml, which was withheld'), text.includes('--input')]).toEqual([true, false]);
+    expect(text).toMatch(/keys.yaml, which was withheld.*--exclude.*Add --input \S+\/notes\/keys.yaml$/);
   });
 
   it.each([
@@ -154,8 +154,34 @@ describe.runIf(process.platform === 'linux')('a plain job', () => {
     ['Makefile', 'ifdef API_KEY\nendif'],
     ['target/app', '\x7fELF\0missingAPI_KEYfound'],
     ['app.properties', 'key=${API_KEY:none}'],
+    ['app.yaml', 'model:\n  key_env: API_KEY\n'],
+    ['app.toml', 'key_env = "API_KEY"'],
   ])('fails for a withheld variable that %s reads', async (name, text, command) => {
     expect(await reading(name, text, command)).toMatch(/needed the variable API_KEY.*Add --env API_KEY$/);
+  });
+
+  const opening = (name: string, text: string, subject = name) =>
+    judge([[`text ${subject}`]], { withheldVariables: ['API_KEY'] }, { [`p/${name}`]: text });
+
+  it.each([
+    ['app.json', '{"key": "${API_KEY}"}'],
+    ['.tool.json', '{"keyVariable": "API_KEY"}'],
+    ['page.j2', 'key is {{ env.API_KEY }}.'],
+    ['letter.txt', 'Dear $API_KEY,'],
+    ['pom.xml', '<key>${env.API_KEY}</key>'],
+    ['names.txt', 'RATE\r\nAPI_KEY\r\n'],
+    ['conf/301.json', '["API_KEY"]', 'conf/*.json'],
+  ])('fails for a withheld variable to which %s refers', async (name, text, subject) => {
+    expect(await opening(name, text, subject)).toMatch(/needed the variable API_KEY/);
+  });
+
+  it.each([
+    ['notes.txt', 'Set API_KEY before you start.'],
+    ['README.md', 'curl -u $API_KEY'],
+    ['app.json', '{"API_KEY": 1, "key": "${OTHER_API_KEY}"}'],
+    ['conf/301.txt', '$API_KEY', 'conf/*.json'],
+  ])('finds no reference to a variable in %s', async (name, text, subject) => {
+    expect(await opening(name, text, subject)).toBe('');
   });
 
   it('finds a withheld variable at the end of a large program', async () => {
