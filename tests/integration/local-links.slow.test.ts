@@ -3,7 +3,7 @@ import { mkdtempSync, rmSync } from 'node:fs';
 import { afterAll, beforeAll, describe, expect, it, onTestFinished } from 'vitest';
 
 import { untilPresent } from '#tests/faults/grid-under-test.ts';
-import { capturedHome } from '#tests/support/captured-home.ts';
+import { answering, capturedHome } from '#tests/support/captured-home.ts';
 import { writeTree } from '#tests/support/environments.ts';
 import { type Grid, startGrid } from '#tests/support/grid.ts';
 
@@ -181,7 +181,10 @@ it('an empty linked folder needs one repair', async () => {
 it('what a link of the project leads to in a cache counts, and the rest of the cache does not', async () => {
   const layout = 'mkdir -p ~/.cache/hub/v1; cp -r $FAR/raw ~/.cache/hub; ln -s ../raw/a.csv ~/.cache/hub/v1; ln -s ~/.cache/hub/v1 data';
   const { shell, compared } = await project(`${layout}; echo other > ~/.cache/other`);
-  const run = await shell("corpgrid run -- sh -c 'ls data/; cat data/a.csv ~/.cache/other; true'");
+  const command = "corpgrid run -- sh -c 'ls data/; cat data/a.csv ~/.cache/other; true'";
+  expect(await shell(command)).toMatchObject({ code: 1, stderr: expect.stringContaining('needs your consent') });
+  expect(await shell(answering('y', command))).toMatchObject({ code: 0 });
+  const run = await shell(command);
   expect(run, run.stderr).toMatchObject({ code: 0, stdout: 'a.csv\n1\n', warnings: [] });
   await compared('cat $(realpath $0).index; true');
 });

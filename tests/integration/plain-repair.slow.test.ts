@@ -3,7 +3,7 @@ import { spawnSync } from 'node:child_process';
 import { afterAll, beforeAll, expect, it } from 'vitest';
 
 import { untilPresent } from '#tests/faults/grid-under-test.ts';
-import { capturedHome } from '#tests/support/captured-home.ts';
+import { answering, capturedHome } from '#tests/support/captured-home.ts';
 import type { TreeFiles } from '#tests/support/environments.ts';
 import { type Grid, startGrid } from '#tests/support/grid.ts';
 
@@ -18,8 +18,6 @@ afterAll(() => grid.end());
 
 const home = (files: TreeFiles) => capturedHome(files, grid);
 const isStored = (text: string): boolean => spawnSync('grep', ['-rqF', text, grid.folder]).status === 0;
-const answering = (answer: string, command: string): string =>
-  `rm -f ~/../log; (until grep -qs 'Send ' ~/../log; do sleep 0.1; done; echo ${answer}) | script -qefc "${command}" ~/../log`;
 const SHARE = 'echo $((100 * $(cat $1) / ($(cat data/*.csv | tr "\\n" +) 0)))';
 const DATA = { 'project/data/a.csv': '1\n', 'project/data/b.csv': '3\n', 'project/data/c.csv': '6\n', 'project/share.sh': SHARE };
 

@@ -37,3 +37,6 @@ export async function capturedHome(files: TreeFiles, grid: Grid) {
   }
   return { HOME, shell };
 }
+
+export const answering = (answer: string, command: string): string =>
+  `rm -f ~/../log; (until grep -qs 'Send ' ~/../log; do sleep 0.1; done; echo ${answer}) | script -qefc "${command}" ~/../log`;

@@ -40,7 +40,6 @@ export async function withConsent(files: CapturedFiles, misses: readonly Differe
   const { workdir, capture, secrets, sent } = base;
   const home = base.disk.find(base.home)?.real ?? base.home;
   const packages = new Set(list.packages);
-  const linked = base.disk.linkedFolders.filter((folder) => path.dirname(folder) !== home);
   const top = repositoryOf(workdir) ?? home;
   // The repository around the project counts as the project, unless it keeps the home folder. `confirmHistory` judges what git stores.
   const isOfRepository = (location: string): boolean =>
@@ -50,8 +49,6 @@ export async function withConsent(files: CapturedFiles, misses: readonly Differe
     const name = pathBelow(home, location) ?? '';
     const isOfProject = pathBelow(workdir, location) !== null && pathBelow(workdir, home) === null;
     if (!/(^|\/)\./.test(name) || isOfProject || isOfRepository(location) || sent.has(location) || INSTALLED.test(name)) return false;
-    // Such as a data set that the user has linked into the project.
-    if (/^\.\w*cache\/./.test(name) && linked.some((folder) => pathBelow(folder, location) !== null)) return false;
     return !secrets.isNamed(location) && !parentsOf(`${location}/`).some((step) => packages.has(step));
   }
   const hidden = [...tree.files.keys(), ...tree.links.keys(), ...list.listed.map((folder) => `${folder}/`)].filter(isPrivate);
