@@ -3,7 +3,7 @@ import { spawnSync } from 'node:child_process';
 import { afterAll, beforeAll, expect, it } from 'vitest';
 
 import { untilPresent } from '#tests/faults/grid-under-test.ts';
-import { capturedHome } from '#tests/support/captured-home.ts';
+import { answering, capturedHome } from '#tests/support/captured-home.ts';
 import type { TreeFiles } from '#tests/support/environments.ts';
 import { type Grid, startGrid } from '#tests/support/grid.ts';
 
@@ -18,8 +18,6 @@ afterAll(() => grid.end());
 
 const home = (files: TreeFiles) => capturedHome(files, grid);
 const isStored = (text: string): boolean => spawnSync('grep', ['-rqF', text, grid.folder]).status === 0;
-const answering = (answer: string, command: string): string =>
-  `rm -f ~/../log; (until grep -qs 'Send ' ~/../log; do sleep 0.1; done; echo ${answer}) | script -qefc "${command}" ~/../log`;
 const SHARE = 'echo $((100 * $(cat $1) / ($(cat data/*.csv | tr "\\n" +) 0)))';
 const DATA = { 'project/data/a.csv': '1\n', 'project/data/b.csv': '3\n', 'project/data/c.csv': '6\n', 'project/share.sh': SHARE };
 
@@ -169,6 +167,25 @@ it('asks for a hidden folder by its own name', async () => {
     code: 1,
     miss: expect.stringContaining('sending ~/a/b/.notes/ needs'),
   });
+});
+
+it('a listing of an outer folder has the attributes of a secret, and the advice sends it', async () => {
+  const { shell } = await home({ 'lib/deploy': `-----BEGIN OPENSSH PRIVATE KEY-----\n${'madeUp'.repeat(11)}\n`, 'lib/m.py': '' });
+  const script = `python3 -c 'import pkgutil; print([m.name for m in pkgutil.iter_modules(["../lib"])])'`;
+  const listing = await shell(`corpgrid run -- ${script}`);
+  expect(listing, listing.stderr).toMatchObject({ code: 0, stdout: "['m']\n", warnings: [] });
+  const [, advice] = (await shell('corpgrid run -- wc -l ../lib/deploy')).miss.split('. Add ');
+  expect(await shell(`corpgrid run ${advice} -- wc -l ../lib/deploy`)).toMatchObject({ code: 0, stdout: '2 ../lib/deploy\n' });
+});
+
+it('uv gets the times by which it knows an installed project, until a file changes', async () => {
+  const { shell } = await home({ 'project/pyproject.toml': '[project]', 'project/src/a.py': '' });
+  const record = '.venv/lib/site-packages/a.dist-info/uv_cache.json';
+  const times = './uv -c %.9Z pyproject.toml; ./uv -c %.9W src';
+  await shell(`cp /usr/bin/stat uv; mkdir -p $(dirname ${record}); (${times}) > ${record}`);
+  const script = `(${times}) | cmp - ${record} && echo same && echo >> pyproject.toml && (${times}) | cmp -s - ${record}; echo $?`;
+  const run = await shell(`corpgrid run -- sh -c '${script}'`);
+  expect(run, run.stderr).toMatchObject({ code: 0, stdout: 'same\n1\n', warnings: [] });
 });
 
 it.for(['cat ../conf/a.env', 'cat conf/*', 'cat chain.env'])(
