@@ -108,7 +108,7 @@ export function batchCommands(program: Command): void {
     .option('--same-weights', 'keep earlier answers without a question if the grid cannot identify the model’s weights')
     .option(
       '--mixed-weights',
-      'like --same-weights and --all-servers, also if a server restarted during a run, or the answers differ in files, settings, model name or fingerprint',
+      'like --same-weights, also if a server restarted during a run, or the answers differ in files, settings, model name or fingerprint',
     )
     .option('--ask-again', 'discard the earlier answers of these rows, also for later runs and for colleagues')
     .option('--limit <n>', 'ask only about the first rows')

@@ -72,10 +72,12 @@ export async function readEarlier(
     await retried(host, () => answers.collect(batch, 'earlier'));
   }
 
-  const isAllKept = [...stored.answers].every(([id, answer]) => answers.accepts(id, answer));
+  let isAllKept = [...stored.answers].every(([id, answer]) => answers.accepts(id, answer));
   for (const source of sourcesOf(plan, listed)) {
-    if (source === 'stored') answers.addStored(stored);
-    else if (isAllKept && stored.batches.includes(source.id)) answers.collected.add(source.id);
+    if (source === 'stored') {
+      answers.addStored(stored);
+      isAllKept &&= answers.moved.size === 0;
+    } else if (isAllKept && stored.batches.includes(source.id)) answers.collected.add(source.id);
     else if (answers.texts.size < requests.size) {
       const batch = source.status === 'cancelling' ? await host.follow(() => api.batch(source.id), hasEnded) : source;
       // Its files may have been deleted.

@@ -87,7 +87,7 @@ export async function planTable(host: TableHost, packing: Packing, given: TableF
     stored,
     sameWeights: sameWeights || mixedWeights,
     mixedWeights,
-    allServers: given.allServers === true || mixedWeights || model.weights_identified,
+    allServers: given.allServers === true || model.weights_identified,
     askAgain,
   });
 }

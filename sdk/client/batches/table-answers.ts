@@ -88,7 +88,6 @@ export class TableAnswers {
   async collect(batch: Batch, age: 'earlier' | 'this run', only?: ReadonlySet<string>): Promise<void> {
     const { model, questions } = this.#plan;
     const ids: string[] = [];
-    if (this.server === undefined) this.keepServer(batch.server?.origin);
     const truncatedAt = batch.metadata?.['truncated_at'];
     const isUsable = (id: string): boolean => this.accepts(id, { truncatedAt }) && (only?.has(id) ?? true);
     let latest = age === 'this run' ? this.#newestAt : this.weights === undefined ? 0 : Infinity;
@@ -105,6 +104,7 @@ export class TableAnswers {
         continue;
       }
       const { model_weights: weights, model_server: server, answered_at: at = 0 } = (!model.weights_identified && response) || {};
+      if (this.server === undefined) this.keepServer(batch.server?.origin);
       if (!this.#add(id, answer, { weights, truncatedAt, signs: server && lastingSigns(server) })) continue;
       if (weights !== undefined && at >= latest) {
         this.weights = weights;

@@ -330,8 +330,9 @@ export class TableRun {
 
   async #submit(lines: string[]): Promise<Batch> {
     const { api } = this.#host;
-    const { questions, metadata, allServers } = this.#plan;
-    const server = !allServers && { one_server: this.#newestServer ?? this.#answers.server ?? 'any' };
+    const { questions, metadata, allServers, stored } = this.#plan;
+    const [earlier] = stored.answers.values();
+    const server = !allServers && { one_server: this.#newestServer ?? this.#answers.server ?? earlier?.signs?.origin ?? 'any' };
     const form = new FormData();
     form.set('purpose', 'batch');
     form.set('file', new Blob(lines), 'requests.jsonl');

@@ -188,7 +188,7 @@ export class LineRunner {
       if (choice?.devices?.length === 0) tries.reason = 'the server that has answered so far is offline';
       if (pause !== null) return pause;
       const origin = originOf(answer, [before, after], choice);
-      if (origin !== undefined) this.#oneServer.answered(origin, (after ?? before)?.variants?.servers ?? []);
+      if (origin !== undefined) this.#oneServer.answered(origin, (after ?? before)?.variants?.servers ?? [], device);
       const { seenAt, stoppedAt, isPartial: _isPartial, ...instance } = signs?.instance ?? {};
       lanes.answered(outputTokensOf(body));
       const result = {

@@ -92,14 +92,14 @@ export class OneServer {
     return hasOthers && this.#failingSince !== undefined;
   }
 
-  answered(origin: string, servers: readonly ModelServer[]): void {
+  answered(origin: string, servers: readonly ModelServer[], device = origin): void {
     const { batch } = this.#running;
     if (this.#named === undefined) return;
     // A model server that was unloaded may start on another machine.
     const isGone = !servers.some((server) => hasOrigin(server, this.#origin));
     const isUnhashed =
       this.#origin === HASHED_ORIGIN && servers.some((server) => server.device === origin && hasOrigin(server, HASHED_ORIGIN));
-    if (batch.server === undefined || isGone || isUnhashed) this.#origin = origin;
+    if (batch.server === undefined || device === this.#origin || isGone || isUnhashed) this.#origin = origin;
     if (origin !== this.#origin) return;
     this.#failingSince = undefined;
     this.#failingLines.clear();

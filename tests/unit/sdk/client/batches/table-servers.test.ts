@@ -41,3 +41,25 @@ it('keeps the answers of all servers only with --all-servers', async () => {
   await later.start();
   expect(later.counts).toEqual({ reused: 1, sent: 2 });
 });
+
+it('--mixed-weights does not add servers', async () => {
+  const grid = gridOf('aaa');
+  await grid.run(FILES, { mixedWeights: true });
+  expect(grid.batches[0].metadata?.['one_server']).toBe('any');
+});
+
+it('loses no answer of another server while the model is offline', async () => {
+  const grid = gridOf('aab');
+  const first = await grid.run(FILES, { allServers: true });
+  grid.server.isOffline = true;
+  const { stored } = await grid.run(FILES, { sameWeights: true }, 'csv', first.stored);
+  expect((await grid.run(FILES, { sameWeights: true, allServers: true }, 'csv', stored)).text).toBe(first.text);
+});
+
+it('keeps a table although another server has since answered another question', async () => {
+  const grid = gridOf('aaabbb');
+  const first = await grid.run(FILES);
+  await grid.run(FILES, { ask: ['team=Team?'] });
+  expect((await grid.run(FILES, { sameWeights: true })).text).toBe(first.text);
+  expect(grid.batches).toHaveLength(2);
+});

@@ -35,6 +35,8 @@ it('keeps to one replica of a model server once an answer shows that its weights
   one.choose(replicas);
   for (const origin of [HASHED_ORIGIN, 'd', 'c', HASHED_ORIGIN]) one.answered(origin, replicas);
   expect([one.choose(replicas)?.devices, running.batch.server]).toEqual([['d'], { origin: 'd', unused: 1 }]);
+  one.answered(HASHED_ORIGIN, replicas, 'd');
+  expect(running.batch.server).toEqual({ origin: HASHED_ORIGIN, unused: 0 });
 });
 
 it.each([
