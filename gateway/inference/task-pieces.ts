@@ -43,10 +43,10 @@ interface Piece {
 
 type SharedArgs = Omit<Parameters<GatewayArgs['generate']>[0], 'generation' | 'work' | 'sink'>;
 
-/** Empty if the task must stay whole: upstreams may differ in their weights, and a server's scores are converted request by request. */
-function divisibleInputs(task: ModelTask, { model, isServer = false, variants }: FoundModel): readonly unknown[] {
-  if (task.kind === 'rerank') return isServer || model.size === UPSTREAM_SIZE ? [] : task.documents;
-  return task.kind === 'embedding' && (isServer ? !variants?.upstreams : model.size !== UPSTREAM_SIZE) ? task.inputs : [];
+/** Empty if the task must stay whole: servers may differ in their weights, and a server's scores are converted request by request. */
+function divisibleInputs(task: ModelTask, { model, hasUnidentifiedWeights, variants }: FoundModel): readonly unknown[] {
+  if (task.kind === 'rerank') return model.size === UPSTREAM_SIZE ? [] : task.documents;
+  return task.kind === 'embedding' && hasUnidentifiedWeights !== true && !variants?.upstreams ? task.inputs : [];
 }
 
 function pieceOf(task: ModelTask, from: number, to: number): ModelTask {

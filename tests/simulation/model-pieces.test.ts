@@ -152,11 +152,12 @@ it('a reranking uses both replicas, and returns the best of all pieces', () =>
 it.for([
   ['embed', 'upstreams', 1],
   ['rerank', 'upstreams', 1],
-  ['embed', 'servers', 2],
-  ['rerank', 'servers', 1],
+  ['embed', 'servers', 1],
+  ['embed', 'identified servers', 2],
+  ['rerank', 'identified servers', 1],
 ] as const)('a request to %s on two %s uses %i of them', ([task, kind, used]) =>
   withSystem(async (stage) => {
-    const found = { model: { ...POOL_MODEL, size: UPSTREAM_SIZE }, isServer: kind === 'servers' };
+    const found = { model: { ...POOL_MODEL, size: UPSTREAM_SIZE }, isServer: kind !== 'upstreams', hasUnidentifiedWeights: kind !== 'identified servers' };
     const pool = await scene(stage, { replicas: 2, found });
     await pool.finish<unknown>(pool[task](texts(100)));
     expect(pool.total(({ computed }) => Number(computed.inputs > 0))).toBe(used);
