@@ -1,4 +1,4 @@
-import { mkdtemp, realpath } from 'node:fs/promises';
+import { mkdtemp, realpath, writeFile } from 'node:fs/promises';
 import path from 'node:path';
 
 import { DamagedFileError } from '#agent/bundle/file-snapshot.ts';
@@ -153,6 +153,8 @@ async function installPackages(
   const npm = (request.lock?.npm ?? request.npm) && (await installNpm(workspace, request, active, install));
   if (npm !== undefined) variables['PATH'] += `:${ENVIRONMENT_PATH}/node_modules/.bin`;
   done('npm');
+  // The flag keeps a link of a package from redirecting the write.
+  if (request.isolated) await writeFile(path.join(workspace.tree, 'pyvenv.cfg'), 'include-system-site-packages = false\n', { flag: 'wx' });
   const lock = { minSystem: workspace.target.minSystem, conda, pip, npm };
   if (workspace.isCross) return { lock, variables: await finishCrossBuild(workspace) };
   await finishTree(workspace);

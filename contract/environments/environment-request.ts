@@ -37,6 +37,8 @@ export const EnvironmentRequest = z
     pipConstraints: z.array(PipRequirement).min(1).max(MAX_PACKAGES).optional(),
     /** Replace what Python packages declare about these dependencies. With a marker that is never true, the dependency is left out. */
     pipOverrides: z.array(PipRequirement).min(1).max(MAX_PACKAGES).optional(),
+    /** Its Python ignores the packages in the home folder, as that of a virtual environment does. */
+    isolated: z.literal(true).optional(),
     npm: z.strictObject({ manifest: NpmManifest, packages: NpmPackages.optional() }).superRefine(checkNpmJson).optional(),
     image: ImageReference.optional(),
     lock: EnvironmentLock.optional(),

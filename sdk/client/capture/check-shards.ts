@@ -197,6 +197,7 @@ export class ShardChecker {
     if (kind === 'unfound') return scope === 'user' ? this.#softwareAt(subject) : undefined;
     const named = PATH_KINDS.includes(kind) ? this.#locate(subject) : undefined;
     if (named === undefined || belongsToMachine(named)) return undefined;
+    if (kind === 'missing' && this.#isInOwnTmp(named)) return differenceAt('variable', 'TMPDIR');
     const exclusion = this.disk.excluded.matchOf(named);
     const isDoubtful = exclusion === 'name' && kind === 'missing' && counts(named, this.#origin, this.#home);
     if (exclusion !== undefined) return isDoubtful && this.disk.find(named) !== undefined ? differenceAt('excluded', named) : undefined;
@@ -208,6 +209,14 @@ export class ShardChecker {
       ['missing', 'unsent'].includes(kind) && this.disk.find(named) && this.#secrets.hasAt(named) ? this.#nameInProject(named) : undefined;
     if (inProject !== undefined) return differenceAt('secret', inProject);
     return kind === 'unsent' || counts(named, this.#origin, this.#home) ? this.#compareEntry(kind, named, detail) : undefined;
+  }
+
+  /** Whether this path of a shard's /tmp stands for an earlier file in the user's `TMPDIR`. Caches do not count. */
+  #isInOwnTmp(named: string): boolean {
+    const { ownTmp } = this.#origin;
+    const name = ownTmp === undefined ? null : pathBelow('/tmp', named);
+    const stats = name && !/(^|\/)\.|cache/i.test(name) ? this.disk.find(path.join(ownTmp ?? '', name))?.stats : undefined;
+    return stats?.isFile() === true && !this.#isNew(stats);
   }
 
   /** The path by which a link of the project leads to an outer one. */

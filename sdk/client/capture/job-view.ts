@@ -50,6 +50,7 @@ export function startView(packing: Packing, job: FileWork, environment: PackedEn
         hidesDownloads: first.hidesDownloads,
         linkedFolders: [...first.disk.linkedFolders],
         withheldVariables: [...settings.withheld],
+        ownTmp: settings.ownTmp,
         replaced: builtPrefixes(first),
         movedLibraries: environment?.movedLibraries,
         recipe: recipeOf(first, settings),

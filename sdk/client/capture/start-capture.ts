@@ -42,7 +42,7 @@ export function startCapture(packing: Packing, job: FileWork): Capturing {
       const first = await firstUploadOf({ packing, job, spec, workdir, home: view.home, view, shardFiles });
       const capturing = new JobCapture(first, packing.options.again?.listName ?? listName);
       const changes = packing.options.again === undefined ? await capturing.inAdvance() : {};
-      const origin = { ...capturing.origin, withheldVariables: [...withheld], recipe: recipeOf(first, settings) };
+      const origin = { ...capturing.origin, withheldVariables: [...withheld], ownTmp: settings.ownTmp, recipe: recipeOf(first, settings) };
       return { changes, objects: [], origin, repair: capturing.repair };
     },
   };

@@ -47,6 +47,8 @@ export interface UserSettings {
   readonly objects: readonly PackedObject[];
   /** The names of the variables that a command may need, but that its shards do not get. */
   readonly withheld: readonly string[];
+  /** As in `JobOrigin`. */
+  readonly ownTmp?: string | undefined;
   /** The names of the variables that are not sent, by the reason. */
   readonly leftOut: ReadonlyMap<string, readonly string[]>;
 }
@@ -164,11 +166,12 @@ export function userSettings(workdir: string, job: FileWork, local: Variables, s
     process.platform === 'linux' ? [] : shared.filter(([name, value]) => !/^(PATH|SHELL)$/.test(name) && namesOuterPath(value, place));
   const indexes = Object.keys(local).filter((name) => ARRAY_INDEX.test(name) && !(name in env));
   const { TMPDIR = '/tmp' } = local;
+  const ownTmp = TMPDIR === '/tmp' || 'TMPDIR' in env ? undefined : TMPDIR;
   const reasons = [
     ['looks secret; --secret gives a job one', secret],
     ['differs in each run, which would defeat the cache; --env sends it', changing],
     ['is too large; define it in the script', tooLarge],
-    ['names a folder of this machine; shards use /tmp', TMPDIR === '/tmp' || 'TMPDIR' in env ? [] : ['TMPDIR']],
+    ['names a folder of this machine; shards use /tmp', ownTmp === undefined ? [] : ['TMPDIR']],
   ] as const;
   return {
     objects: files === undefined ? [] : [files],
@@ -179,6 +182,7 @@ export function userSettings(workdir: string, job: FileWork, local: Variables, s
     },
     variables: Object.fromEntries(sent.filter(isInEnv)),
     withheld: [...new Set([...secret, ...changing, ...tooLarge, ...indexes, ...foreign.map(([name]) => name)])],
+    ownTmp,
     leftOut: new Map(reasons.filter(([, names]) => names.length > 0)),
   };
 }

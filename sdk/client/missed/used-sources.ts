@@ -20,6 +20,10 @@ const USES_ENVIRONMENT = sharedPattern('usesEnvironment');
 const VARIABLE_READ = new RegExp(sharedPattern('variableRead'), 'g');
 /** The files in which `$NAME` is a variable of the environment, by their path or their first line. */
 const EXPANDS_VARIABLES = /(\.((ba|z)?sh|slurm|sbatch|pbs|mk|ya?ml)|[Mm]akefile|\.env(\.\w+)?)$|^#!.*sh\b/;
+/** In other languages, `$NAME` stands in the text for a shell or for `expandvars`. */
+const HAS_DOLLAR_NAMES = /\.(php|p[lm]|jl|[Rr]|Rmd|[cm]?[jt]sx?|rb|awk|jq)$/;
+/** The runtime reads these without any mention in the program. */
+const READ_BY_JAVA = /^(JAVA_TOOL|_JAVA|JDK_JAVA)_OPTIONS$/;
 const SETTINGS = /\.(toml|ini|cfg|conf|properties|ya?ml)$/;
 /** Many tools open these, which name the variables of other tools. Only `${NAME}` counts in them. */
 const OF_TOOLS = /(^|\/)(pyproject\.toml|tox\.ini|setup\.cfg)$/;
@@ -62,8 +66,10 @@ export class UsedSources {
     const inTexts = this.#origin.withheldVariables?.length ? texts.filter(isOwn).flatMap((name) => this.#variablesIn(name)) : [];
     const all = ['', ...this.#scripts, ...own].map((name) => this.#needsOfFile(name));
     const ownModules = new Set(own.flatMap((name) => name.replace(/\.py$/, '').split('/')));
+    const startsJava = /\b(java|mvnw?|gradlew?)\b/.test(this.#origin.command ?? '') || own.some((name) => /\.(java|class)$/.test(name));
+    const ofRuntime = (startsJava && this.#origin.withheldVariables?.filter((name) => READ_BY_JAVA.test(name))) || [];
     return {
-      variables: [...new Set([...all.flatMap(({ variables }) => variables), ...inTexts])],
+      variables: [...new Set([...all.flatMap(({ variables }) => variables), ...inTexts, ...ofRuntime])],
       modules: [...new Set(all.flatMap(({ modules }) => modules))].filter((name) => !ownModules.has(name)),
     };
   }
@@ -166,13 +172,17 @@ function variablesReadBy(name: string, text: string, mentioned: readonly string[
   // A library may get the name as an argument, or take it from a field of pydantic's settings.
   const isNamed = (variable: string): boolean =>
     has(String.raw`(?<![\w\])]\[)["']${variable}["',]`) || (has('BaseSettings') && has(String.raw`^ +${variable} *:`, 'im'));
-  return mentioned.filter((variable) => read.has(variable) || isNamed(variable) || (expands && isExpanded(variable, code)));
+  return mentioned.filter(
+    (variable) => read.has(variable) || isNamed(variable) || ((expands || !HAS_DOLLAR_NAMES.test(name)) && isExpanded(variable, code)),
+  );
 }
 
-/** A script that assigns the variable without using its old value does not depend on the environment. */
+/** A script that assigns the variable before any use of its old value does not depend on the environment. */
 function isExpanded(variable: string, script: string): boolean {
   const use = String.raw`(\$[{(]?#?|(printenv|ifn?def|origin|-v) +)${variable}\b`;
-  return new RegExp(use).test(script) && !new RegExp(String.raw`^(export )?${variable} *:?=(?!.*${use})`, 'm').test(script);
+  const usedAt = script.search(new RegExp(use));
+  const untilUse = script.slice(0, `${script}\n`.indexOf('\n', usedAt));
+  return usedAt >= 0 && !new RegExp(String.raw`^(export )?${variable} *:?=(?!.*${use})`, 'm').test(untilUse);
 }
 
 /** Settings and templates have no common syntax. A variable counts where it is expanded or is a whole value, but not as a word of a sentence. */

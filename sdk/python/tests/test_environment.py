@@ -2,6 +2,7 @@
 
 import ast
 import json
+import os
 import shutil
 import subprocess
 import sys
@@ -415,3 +416,13 @@ def test_the_reason_for_a_package_that_was_built_from_source_names_an_option_tha
     client.install("fastjson", tag="linux_x86_64")
     assert 'Executor(pip=["fastjson==1.0"])' in client.plan("import fastjson")["absent"]["fastjson"]
     assert client.plan("import fastjson", pip=("fastjson==1.0",))["request"]["pip"] == ["fastjson==1.0"]
+
+
+@pytest.mark.parametrize(("text", "is_built"), [("", True), ("PATCH = 5", False)])
+def test_a_package_that_was_edited_in_place_is_not_taken_from_the_index(client: Client, text: str, is_built: bool) -> None:
+    client.install("numpy", tag=MANYLINUX)
+    record = client.site / "numpy-1.0.dist-info/RECORD"
+    record.write_text("numpy/__init__.py,sha256=47DEQpj8HBSa-_TImW-5JCeuQeRkm5NMpJWZG3hSuFU,0\n")
+    os.utime(record, (1, 1))
+    client.write({"numpy/__init__.py": text}, client.site)
+    assert ("numpy==1.0" in client.plan("import numpy")["request"].get("pip", [])) is is_built

@@ -94,6 +94,16 @@ describe('an active environment', () => {
       expect(stderr).not.toContain('warning:');
     });
 
+    it('has a package as it was edited, and none of those in the home folder', async () => {
+      const setUp = [
+        'pip -q install markupsafe==2.1.5; echo PATCH = 5 >> $site/markupsafe/__init__.py',
+        'own=$(python -m site --user-site || true); mkdir -p $own; touch $own/mine.py',
+        `corpgrid run -- python -c 'import importlib.util, markupsafe; print(markupsafe.PATCH, importlib.util.find_spec("mine"))'`,
+      ];
+      const { stdout, stderr } = await inHome(TAX, [ACTIVATE, ...setUp].join('; '), '/var/tmp');
+      expect(stdout, stderr).toBe('5 None\n');
+    });
+
     it('keeps the path of an editable project outside the folder, and withholds its secrets', async () => {
       const files = {
         'lab/pyproject.toml': '[project]\nname = "corpgrid-test-lab"\nversion = "1"',

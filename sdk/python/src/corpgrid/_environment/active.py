@@ -50,7 +50,7 @@ def describe_active(prefix: str, workdir: str | None, is_alike: bool, keeps_path
     metadata = [file for root in map(Path, roots) if root.is_absolute() for file in root.glob("*.egg-info/*")]
     entries = [entry for package in chosen.copied for entry in PathDistribution(package.info).entry_points]
     return {
-        "request": request,
+        "request": request if site.ENABLE_USER_SITE is not False else {**request, "isolated": True},
         "problems": {**problems, **chosen.unknown, **code.problems},
         "files": {path: str(file.resolve()) for path, file in {**files, **_other_files(chosen.copied)}.items()},
         "scripts": {entry.name: entry.value for entry in entries if entry.group == "console_scripts"},

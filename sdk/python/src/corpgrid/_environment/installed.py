@@ -2,8 +2,11 @@
 
 from __future__ import annotations
 
+import base64
 import csv
+import hashlib
 import json
+import os
 import re
 import sys
 from collections.abc import Iterable, Iterator
@@ -89,6 +92,18 @@ class Package:
         return {re.split(r"[/.]", path, maxsplit=1)[0] for path in self.files if path.endswith(".py") or NATIVE_FILE.search(path)}
 
     @cached_property
+    def is_edited(self) -> bool:
+        """A module is newer than the installation, and no package has installed these contents."""
+        site, record = self.info.parent, self.text("RECORD")
+        installed_at = _modified_at(f"{self.info}/RECORD")
+        for path in self.files if "sha256=" in record else ():
+            if path.endswith(".py") and _modified_at(f"{site}/{path}") > installed_at:
+                digest = base64.urlsafe_b64encode(hashlib.sha256((site / path).read_bytes()).digest()).decode().rstrip("=")
+                if digest not in record and not any(digest in _read(other) for other in site.glob("*.dist-info/RECORD")):
+                    return True
+        return False
+
+    @cached_property
     def size(self) -> int:
         return sum(self.files.values())
 
@@ -166,6 +181,13 @@ def _egg_requirements(text: str) -> Iterator[str]:
             conditions = [*([f'extra == "{extra}"'] if extra else []), *([f"({marker})"] if marker else [])]
         else:
             yield f"{line} ; {' and '.join(conditions)}" if conditions else line
+
+
+def _modified_at(file: str) -> float:
+    try:
+        return os.stat(file).st_mtime
+    except OSError:
+        return 0
 
 
 def _read(file: Path) -> str:

@@ -51,7 +51,7 @@ def private_reason(package: Package) -> str | None:
     # The variants of PyTorch differ only in the accelerators that they support.
     if "+" in package.version and package.name not in ("torch", "torchvision", "torchaudio"):
         return f"its version {package.version} is a local build"
-    return None
+    return "its code was edited after the installation" if package.is_edited else None
 
 
 def conda_name(record: dict[str, Any]) -> str | None:

@@ -92,6 +92,11 @@ describe('the variables of a plain job', () => {
     });
   });
 
+  it('include those that only start like the variables of a login or a scheduler', () => {
+    const own = { SSH_LOG: 'auth.log', PAM_MATRIX: '250', SGE_ALPHA: '3', LSF_ORDER: '16' };
+    expect(inShard(own)).toMatchObject(own);
+  });
+
   it('are equal in another terminal, allocation or CI run', () => {
     const names = 'TMUX_PANE SSH_TTY WINDOWID ALACRITTY_LOG COLUMNS VSCODE_PID SLURM_JOB_ID MKL_NUM_THREADS GITHUB_RUN_ID'.split(' ');
     const [first, second] = ['1', '2'].map((id) => {

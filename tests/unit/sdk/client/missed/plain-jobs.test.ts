@@ -152,6 +152,9 @@ describe.runIf(process.platform === 'linux')('a plain job', () => {
     ['main.go', 'Key string `env:"API_KEY,required"`'],
     ['package.json', '{"scripts":{"go":"npm run step","prestep":"tool $API_KEY"}}', 'npm run go'],
     ['Makefile', 'ifdef API_KEY\nendif'],
+    ['Makefile', 'ifndef API_KEY\nAPI_KEY = dev\nendif'],
+    ['a.sh', 'if [ -z "$API_KEY" ]; then\nAPI_KEY=dev\nfi'],
+    ['a.py', 'os.path.expandvars("$API_KEY")'],
     ['target/app', '\x7fELF\0missingAPI_KEYfound'],
     ['app.properties', 'key=${API_KEY:none}'],
     ['app.yaml', 'model:\n  key_env: API_KEY\n'],
@@ -182,6 +185,20 @@ describe.runIf(process.platform === 'linux')('a plain job', () => {
     ['conf/301.txt', '$API_KEY', 'conf/*.json'],
   ])('finds no reference to a variable in %s', async (name, text, subject) => {
     expect(await opening(name, text, subject)).toBe('');
+  });
+
+  it.each([
+    ['java Main', /needed the variable JAVA_TOOL_OPTIONS/],
+    ['sh a.sh', /^$/],
+  ])('judges the withheld options of Java for `%s`', async (command, message) => {
+    expect(await judge([[]], { withheldVariables: ['JAVA_TOOL_OPTIONS'], command })).toMatch(message);
+  });
+
+  it('fails for a file of the user’s TMPDIR that a shard has looked for in /tmp', async () => {
+    const ownTmp = await temporaryFolder('own');
+    writeTree(ownTmp, { 'corpgrid-stage': '' });
+    expect(await judge([['missing /tmp/corpgrid-stage']], { ownTmp })).toMatch(/needed the variable TMPDIR/);
+    expect(await judge([['missing /tmp/corpgrid-other']], { ownTmp })).toBe('');
   });
 
   it('finds a withheld variable at the end of a large program', async () => {
