@@ -388,7 +388,7 @@ def test_an_older_python_describes_its_environment(tmp_path: Path) -> None:
     arguments = json.dumps({"prefix": str(tmp_path), "workdir": None, "is_alike": True})
     ended = subprocess.run([python, "-B", SOURCE / "_describe.py", arguments], capture_output=True, text=True, env={})
     assert ended.returncode == 0, ended.stderr[-2000:]
-    assert json.loads(ended.stdout)["request"] == {"conda": [f"python={version}"]}
+    assert json.loads(ended.stdout)["request"] == {"conda": [f"python={version}"], "isolated": True}
 
 
 @pytest.mark.skipif(not SYSTEM_PYTHON.exists(), reason="the system has no Python")
