@@ -24,6 +24,7 @@ export const NEW_DEVICE_CREDIBILITY = 0.8;
  * | part | weight | why |
  * |---|---|---|
  * | has no user, for a session | 1000 | a suspension would stop a person's work, which outweighs all other parts |
+ * | has the only worker of a job | 100 | another machine would lack its state |
  * | needs the room of an idle session | -8 | the session may take it back at any time |
  * | half the expected time, by speed, user and hours | 6 | long shards go to servers, and a job's last shards to fast machines |
  * | credibility of the device for the app | 4 | a vote of a trusted device needs no second one |
@@ -47,7 +48,7 @@ export function score(node: FleetNode, demand: Demand, preferences: Preferences)
   if (preferences.environment !== undefined && vitals.environments?.includes(preferences.environment) === true) value += 2;
   if (demand.policy.isAttended && vitals.owner === 'unwatched') value += 1_000;
   if (node.lent.slots > 0 && (node.freeSlots <= node.lent.slots || freeCores(node) - node.lent.cores < demand.cores)) value -= 8;
-  if (preferences.hasWorker === true) value += 3;
+  if (preferences.hasWorker === true) value += demand.followsWorker === true ? 100 : 3;
   if (vitals.power === 'mains') value += 0.5;
   if (vitals.owner === 'away' || vitals.owner === 'unwatched') value += 0.5;
   if (gpus === 0) value += node.slots === 0 ? 0 : node.freeSlots / node.slots;

@@ -39,6 +39,21 @@ describe('placement', () => {
     expect(lease([])).toMatchObject([{ device: 'slow' }]);
   });
 
+  it('stays with the only worker although another machine is better in every other way', () => {
+    const [own, other] = [node('own', { site: 'far' }), node('other', { site: 'near' })];
+    const state = stateOf(own, other);
+    const { demand, ...worker } = job('j');
+    state.openJob({ ...worker, demand: { ...demand, followsWorker: true, constraints: { ...demand.constraints, nearSites: ['near'] } } });
+    const first = [candidate('j', 1, ['other'])];
+    const leases = leasesOf(first, state.place(first, NOW));
+    state.settle(leases);
+    for (const { fence } of leases) state.release(fence, { outcome: 'accepted', at: 0 });
+    own.load = 1;
+    own.vitals = { ...own.vitals, celsius: demand.constraints.maxCelsius - 10 };
+    other.vitals = { ...other.vitals, celsius: 20 };
+    expect(state.place([candidate('j')], NOW)).toMatchObject([{ device: 'own' }]);
+  });
+
   it('prefers the most recently seen of equal machines', () => {
     const [a, b, c] = [node('a'), node('b'), node('c')];
     const state = stateOf(a, b, c);
