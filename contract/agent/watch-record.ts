@@ -22,6 +22,10 @@ export const OBSERVATION_KINDS = [
   'listed',
   /** A visible entry of such a folder, when the command ended. */
   'present',
+  /** The command looked for further paths in this folder, for which the record has no room. With the detail `below`, also in its subfolders. */
+  'searched',
+  /** Likewise, the command listed this folder. */
+  'walked',
   /** The command started this program of the machine. */
   'started',
   /** The command read the local time zone. The subject is empty. The detail is `start` if Python did so, as at each of its starts. */
@@ -59,6 +63,7 @@ export const OBSERVATION_KINDS = [
   /**
    * Why the record lacks something: `bound`, `device` or `repository` if a program or git stopped at the working directory's top, `hidden` if a process forbade the reading of its memory, `name` if a path cannot be reported,
    * `resumed` if the attempt started from a checkpoint, or `link` if the sandbox could not create the links to the shard's own files.
+   * With the detail `summarized`, `searched` and `walked` stand for all omitted paths except those of installed software.
    */
   'incomplete',
 ] as const;

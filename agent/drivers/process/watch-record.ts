@@ -45,8 +45,8 @@ function observationOf(
   { process }: PreparedAttempt,
   isCaptured: boolean,
 ): Observation | undefined {
-  if (kind === 'refused' || kind === 'incomplete') return [kind, subject, ''];
-  if (kind === 'timeZone') return [kind, subject, detail];
+  if (kind === 'refused') return [kind, subject, ''];
+  if (kind === 'timeZone' || kind === 'incomplete') return [kind, subject, detail];
   const name = nameOf(maskText(subject, process?.secrets ?? []), borrowed, isCaptured);
   const isGiven = (each: string): boolean => borrowed.own.entries.has(each) || borrowed.shared.entries.has(each);
   if (kind === 'made') {
@@ -70,7 +70,7 @@ function recordOf(observed: readonly Observed[], borrowed: BorrowedSandbox, requ
   const kept = new Map<string, Observation>();
   let room = MAX_RECORD_CHARACTERS - recordCharacters([TRUNCATED]);
   for (const observation of observations) {
-    if (observation === undefined) continue;
+    if (observation === undefined || kept.has(observation.join('\0'))) continue;
     room -= recordCharacters([observation]);
     const fits = room >= 0 && kept.size < MAX_OBSERVATIONS - 1 && observation[1].length <= MAX_SUBJECT_LENGTH;
     const added = fits ? observation : TRUNCATED;

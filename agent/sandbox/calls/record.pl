@@ -9,6 +9,7 @@ my ($READ_FILE, $READ_DIR, $MAKE_REG) = (0x4, 0x8, 0x100);
 my ($OVERWRITES, $CHECKS, $APPENDS, $READS) = (0, 1, 2, 3);
 # Each area of a record has this many bytes, so that the searches of a compiler cannot displace the files of the project.
 my ($AREA_BYTES, $ENTRY_BYTES, $MAX_PATH, $MAX_NAMES, $MAX_SEEN_BYTES) = (48_000, 40, 1024, 300, 4_000_000);
+my $MAX_SPARED = 50;
 # The time of a call in the caller's own context, which the supervisor cannot measure.
 my $SWITCH_SECONDS = 3e-6;
 
@@ -27,6 +28,8 @@ my (%seen, %missing);
 # By last name: the missing paths of installed software, or 1 if the search for that name has ended in another folder.
 my %searches;
 my (%tries_below, %zone_reads);
+# By folder: the paths in the spare area. By kind and folder: the detail of a summary.
+my (%spared, %summaries);
 my (%entries, %unread, %area_bytes, $seen_bytes, $is_bounded, $was_absolute, @last_listed);
 # By thread: the path that it checked last, how often in a row and in which form, and the `attributes` of the folders that it listed for modules.
 my (%last_checked, %checks, %checked_absolute, %imported);
@@ -61,8 +64,38 @@ sub has_room {
 
 sub note {
   my $entry = join "\0", @_;
-  $entries{$entry} = 1 if $work && !$entries{$entry} && has_room($_[0], $entry);
+  return if !$work || $entries{$entry};
+  if (has_room($_[0], $entry)) { $entries{$entry} = 1 }
+  elsif ($_[0] eq 'listed') { summarize_folder('walked', $_[1]) }
   return;
+}
+
+# The folder stands for paths that have no room. If such folders are too many, the deepest give way to their parents.
+sub summarize_folder {
+  $summaries{ join "\0", @_ } //= '';
+  while (keys %summaries > $MAX_NAMES) {
+    my ($depth) = sort { $b <=> $a } map { tr{/}{} } keys %summaries;
+    for my $deepest (grep { tr{/}{} == $depth } keys %summaries) {
+      delete $summaries{$deepest};
+      $summaries{ $deepest =~ s{/[^/]*\z}{}r } = 'below';
+    }
+  }
+}
+
+sub nearest_folder {
+  my $folder = shift;
+  1 while !-d $folder && $folder =~ s{/[^/]*\z}{};
+  return $folder;
+}
+
+# For a missing path whose area is full. The files of one folder must not displace the few paths of the others.
+sub has_spare_room {
+  my $path = shift;
+  my $folder = nearest_folder($path);
+  my $group = in_work($path) ? $folder : $folder =~ s{^(/[^/]*/[^/]*).*}{$1}sr;
+  return ++$spared{$group} if $spared{$group} < $MAX_SPARED && has_room('spare', $path);
+  summarize_folder('searched', $folder);
+  return 0;
 }
 
 # The absolute path that a call names, followed by its later arguments. It takes the parameters of a handler.
@@ -130,7 +163,8 @@ sub examine {
   }
   $path = summarized($path) if $path =~ $SOFTWARE || $path =~ m{^/(?:etc/|tmp/\.)};
   my $area = in_work($path) ? 'work' : $path =~ $SOFTWARE ? 'software' : 'other';
-  return if $missing{$path} || $area eq 'software' && $searches{$name} == 1 || length $path > $MAX_PATH || !has_room($area, $path);
+  return if $missing{$path} || $area eq 'software' && $searches{$name} == 1 || length $path > $MAX_PATH;
+  return unless has_room($area, $path) || $area ne 'software' && has_spare_room($path);
   push @{ $searches{$name} }, $path if $area eq 'software';
   $missing{$path} = $use;
 }
@@ -312,12 +346,7 @@ sub was_created {
 
 # The innermost existing folder of each missing path in the working directory. The agent knows which of them it has provided.
 sub nearest_folders {
-  my %folders;
-  for my $path (grep { in_work($_) } keys %missing) {
-    my $folder = $path;
-    1 while !-d $folder && $folder =~ s{/[^/]*\z}{};
-    $folders{$folder} = 1;
-  }
+  my %folders = map { nearest_folder($_) => 1 } grep { in_work($_) } keys %missing;
   return sort keys %folders;
 }
 
@@ -328,13 +357,14 @@ sub take_record {
     map({ (was_created($_) ? 'created' : 'missing') . "\0$_" } sort { in_work($b) <=> in_work($a) || $a cmp $b } keys %missing),
     map({ /^listed\0(.*)/s ? with_names("$1") : $_ } reverse sort keys %entries),
     map({ "made\0$_" } nearest_folders(), map { /^listed\0(.*)/s } keys %entries),
+    map({ s{\0\z}{\0/}r . "\0$summaries{$_}" } sort keys %summaries),
     map({ "unread\0$_" } keys %unread),
-    $is_bounded ? "incomplete\0bound" : (),
+    $is_bounded ? "incomplete\0bound\0summarized" : (),
     $has_hidden ? "incomplete\0hidden" : (),
     "seconds\0" . ($watch_seconds + $call_count * $SWITCH_SECONDS),
   );
   forget_seen();
-  %missing = %entries = %unread = %zone_reads = %area_bytes = ();
+  %missing = %entries = %spared = %summaries = %unread = %zone_reads = %area_bytes = ();
   $is_bounded = $has_hidden = $watch_seconds = $call_count = 0;
   return map { ('w', $_) } @record;
 }

@@ -260,10 +260,10 @@ def test_an_option_that_equals_its_default_is_not_dropped_for_job() -> None:
         return spec["resources"]["cores"], spec["limits"]["memoryMiB"]
 
     assert reserved() == (4, 512)
-    with pytest.warns(UserWarning, match="'memoryMiB' of job is ignored"):
-        assert reserved(memory="2G") == (4, 2048)
-    with pytest.warns(UserWarning, match="'cores' of job is ignored"):
-        assert reserved(cpus=1) == (1, 512)
+    with pytest.raises(ValueError, match="remove the field 'memoryMiB' from job"):
+        reserved(memory="2G")
+    with pytest.raises(ValueError, match="remove the field 'cores' from job"):
+        reserved(cpus=1)
 
 
 @pytest.mark.parametrize("option", [{"max_workers": 0}, {"cpus": 0}, {"memory": "lots"}, {"memory": 2**31}, {"job": {"run": "x"}}], ids=str)

@@ -105,7 +105,7 @@ def test_a_network_drive_is_not_looked_up(tmp_path: Path, monkeypatch: pytest.Mo
     (project.folder / "loop").symlink_to("loop")
     looked_up = Mock(wraps=os.path.lexists)
     monkeypatch.setattr(os.path, "lexists", looked_up)
-    missing = ["/share/a", "link/a", "loop", "../share/a", f"{tmp_path}/share/a", f"/{tmp_path}/share/a"]
+    missing = ["/share/a", "link", "link/a", "loop/a", "../share/a", f"{tmp_path}/share/a", f"/{tmp_path}/share/a"]
     assert project.observe(([(each, None) for each in missing], [], {}), missing=missing, listed=["link"]) is None
     assert not any(Path(call.args[0]).is_relative_to(tmp_path / "share") for call in looked_up.call_args_list)
 
@@ -124,19 +124,47 @@ def test_the_texts_of_a_record_are_escaped(tmp_path: Path, capsys: pytest.Captur
     missed = MissedFiles(Mock(), project.inputs.origin, Options())
     missed.delivered(PermissionError())
     missed.finish({"observations": observations, "unwatched": 1, "watchSeconds": 0.5, "seconds": 1})
-    expected = ["ptrace", "/opt/x", "not watched", "could not be watched"]
+    expected = ["ptrace", "/opt/x"]
     for line, part in zip(capsys.readouterr().err.splitlines(), expected, strict=True):
         assert part in line
         assert line.isprintable()
 
 
-@pytest.mark.parametrize("is_cut", [False, True])
-def test_only_the_cut_record_of_a_shard_is_worth_a_warning(tmp_path: Path, capsys: pytest.CaptureFixture[str], is_cut: bool) -> None:
-    records = [{"shard": 0, "device": "desk", "failed": False, "observations": [("incomplete", "bound", "")] * is_cut}]
-    missed = MissedFiles(lambda _: records, Project(tmp_path).inputs.origin, Options())
-    missed.check({"shard": 0, "device": "desk"}, [Record(Outcome.VALUE, 0, b"", report=bytes(encode((), 100)))], 0)
-    missed.finish({"observations": [{"kind": "incomplete", "subject": "bound", "failed": False}], "unwatched": 0})
-    assert ("too many paths" in capsys.readouterr().err) == is_cut
+def verdict(project: Project, *observations: tuple[str, str, str], is_watched: bool = True, has_subprocess: bool = True) -> Any:
+    records = [{"shard": 0, "device": "desk", "failed": False, "observations": observations}] * is_watched
+    answers = {"/records?from=0": records, "/record": {"unwatched": int(not is_watched)}}
+    missed = MissedFiles(answers.__getitem__, project.inputs.origin, Options(cwd=project.folder), project.add)
+    call = Record(Outcome.VALUE, 0, b"", report=bytes(encode(([], [], {}, [], [], False, has_subprocess), 100)))
+    return missed.check({"shard": 0, "device": "desk"}, [call], time.time())[0]
+
+
+@pytest.mark.parametrize(
+    "gap",
+    [
+        ("searched", "corpgrid.files/project/data", ""),
+        ("walked", "corpgrid.files/project/data", ""),
+        ("searched", "corpgrid.files/project", "below"),
+        ("incomplete", "hidden", ""),
+        None,
+    ],
+    ids=str,
+)
+def test_a_gap_in_a_record_does_not_hide_a_miss(tmp_path: Path, gap: tuple[str, str, str] | None) -> None:
+    project = Project(tmp_path, "data/a.txt", "__pycache__/m.pyc")
+    observations = [("incomplete", "bound", "summarized"), gap] if gap else []
+    assert "may have missed data" in verdict(project, *observations, is_watched=bool(gap)).message
+    project.add = lambda misses: project.inputs.add(misses, lambda _: False)
+    assert verdict(project, *observations, is_watched=bool(gap)) is REPEAT
+    project.inputs.place({})
+    assert verdict(project, *observations, is_watched=bool(gap)) is None
+
+
+def test_a_record_raises_only_if_it_may_lack_a_miss(tmp_path: Path) -> None:
+    project = Project(tmp_path, "data/a.txt")
+    summaries = [("searched", "corpgrid.files/project/new", "below"), ("searched", "~/.of-worker", "")]
+    assert verdict(project, ("incomplete", "bound", "summarized"), *summaries) is None
+    assert verdict(project, is_watched=False, has_subprocess=False) is None
+    assert "watch=False" in verdict(project, ("incomplete", "bound", "")).fix
 
 
 def test_the_scan_of_a_worker_agrees_with_lstat(tmp_path: Path) -> None:

@@ -25,10 +25,10 @@ def test_a_file_is_read_in_every_encoding(name: str, encoding: str) -> None:
 
 def test_included_files_constraints_and_hashes_are_kept() -> None:
     Path("sub").mkdir()
-    Path("sub/all.txt").write_text("-i https://pypi.org/simple\n--pre\n-r base.txt\n--constraint=limits.txt")
+    Path("sub/all.txt").write_text("-i https://pypi.org/simple\n--prefer-binary\n-r base.txt\n--constraint=limits.txt")
     Path("sub/base.txt").write_text("six==1.16 \\\n    --hash=sha256:00\n")
     Path("sub/limits.txt").write_text("numpy<2")
-    with pytest.warns(UserWarning, match="line 2 of .*--pre is ignored"):
+    with pytest.warns(UserWarning, match="line 2 of .*--prefer-binary is ignored"):
         assert read_pip("sub/all.txt") == Requirements(["six==1.16 --hash=sha256:00"], ["numpy<2"])
 
 
@@ -44,6 +44,7 @@ def test_the_header_of_a_script_is_read() -> None:
         (b"-r b.txt", "cannot read b.txt"),
         (b"six\n--extra-index-url https://ann:secret@example.org", "line 2 of a.txt: the option --extra-index-url is not supported"),
         (b"https://ann:secret@example.org/a.whl", "//...@example.org/a.whl' is not a package"),
+        (b"--pre", "the option --pre is not supported"),
         (b"-e .", "install a project of your own on the client"),
         ("six".encode("utf-32"), "is not text"),
     ],

@@ -6,7 +6,7 @@ import sqlite3
 import subprocess
 import sys
 import uuid
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from pathlib import Path
 
 import cloudpickle
@@ -16,6 +16,8 @@ from test_worker_files import append, run, write
 from test_worker_state import run as run_script
 
 import corpgrid
+from corpgrid._files.former_versions import KEPT_RUNS, former_versions_of
+from corpgrid._worker.patterns import REPLACED_FOLDER
 
 pytestmark = pytest.mark.timeout(120)
 
@@ -111,6 +113,24 @@ def test_a_cleared_cache_gives_no_stale_result(tmp_path: Path, workers: int) -> 
                     print(is_kept, before.isdisjoint(pool.submit(draw, folder).result() for _ in range(2)))
     """
     assert run_script(tmp_path / "project", script) == ["True True"] * 6
+
+
+@pytest.mark.parametrize("workers", [1, 2])
+@pytest.mark.parametrize("recipe", ["rm -rf cache", "rm -rf cache; mkdir cache", "rm -f cache/deep/v*", "rm -f .ninja_log"])
+def test_a_cache_is_cleared_by_a_command_that_does_not_name_it(workers: int, recipe: str) -> None:
+    def draw() -> str:
+        if not os.path.exists(name):
+            write({"cache/CACHEDIR.TAG": "", name: uuid.uuid4().hex})
+        return Path(name).read_text()
+
+    name = ".ninja_log" if "ninja" in recipe else "cache/deep/value"
+    write({"clean.sh": recipe})
+    with corpgrid.Executor(workers) as executor:
+        for _ in range(2):
+            before = executor.submit(draw).result()
+            assert executor.submit(draw).result() == before
+            subprocess.run(["sh", "clean.sh"], check=True)
+            assert executor.submit(draw).result() != before
 
 
 def test_a_file_that_outputs_leaves_out_is_not_read_after_the_program_may_have_removed_it() -> None:
@@ -246,3 +266,44 @@ def test_the_advice_for_links_to_outer_folders_works() -> None:
         assert 'outputs=["out", "**"]' in run(copy, files=files).fix
     assert run(copy, files=["data", "out"], outputs=["out", "**"]) is None
     assert Path("../scratch/b").read_text() == "2"
+
+
+@pytest.mark.parametrize("workers", [1, 2])
+@pytest.mark.parametrize("files", [None, "data"])
+def test_a_link_to_nothing_is_a_link_on_the_worker(workers: int, files: str | None, tmp_path_factory: pytest.TempPathFactory) -> None:
+    def look() -> object:
+        links = {name: os.readlink(f"data/{name}") for name in names if os.path.islink(f"data/{name}")}
+        return links, sorted(os.listdir("data")), [name for name in names if os.path.exists(f"data/{name}")]
+
+    names = {"latest": "runs/3", ".lock": "me@host", "loop": "loop", "far": str(tmp_path_factory.mktemp("far") / "none")}
+    changes: list[Callable[[], object]] = [
+        lambda: None,
+        lambda: os.remove("data/.lock"),
+        lambda: os.symlink("other", "data/.lock"),
+        lambda: write({"data/runs/3/a": "text"}),
+        lambda: shutil.rmtree("data/runs"),
+    ]
+    write({"data/a": "text"})
+    for name, target in names.items():
+        os.symlink(target, f"data/{name}")
+    with corpgrid.Executor(workers, files=files) as executor:
+        for change in changes:
+            change()
+            assert executor.submit(look).result() == look()
+
+
+def test_only_the_replaced_outputs_of_earlier_runs_are_pruned() -> None:
+    write({"mine": "by hand"})
+    run(write, {"deleted": "result"})
+    for number in range(KEPT_RUNS + 3):
+        former_versions_of.cache_clear()
+        with corpgrid.Executor(1, outputs=["mine", "deleted", "result"]) as executor:
+            executor.submit(os.system, f"echo 1 > left; rm -f deleted; printf new > mine; printf {number} > result").result()
+    kept = sorted(path.read_text() for path in Path(REPLACED_FOLDER).glob("*/*"))
+    assert kept == [*map(str, range(2, KEPT_RUNS + 2)), "by hand", "result"]
+
+
+def test_a_call_that_raises_does_not_lose_its_files_with_only_a_note() -> None:
+    write({"mine": "by hand"})
+    error = run(lambda: write({"mine": "new"}) or 1 / 0)
+    assert (type(error), type(error.__cause__), error.files) == (corpgrid.OutputError, ZeroDivisionError, {"mine": b"new"})

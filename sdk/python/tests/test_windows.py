@@ -10,12 +10,11 @@ from corpgrid._files.names import StoredNames
 from corpgrid._worker import rename
 
 
-def test_outputs_get_names_that_the_system_can_store() -> None:
+def test_outputs_need_names_that_the_system_can_store() -> None:
     names = ["run-12:30.log", "aux/Nul.txt", "end.", "A.log", "a.log", "A.log", "D/f", "d/f", "console"]
-    stored = ["run-12_30.log", "_aux/_Nul.txt", "end_", "A.log", "a (2).log", "A.log", "D/f", "d (2)/f", "console"]
-    assert list(map(StoredNames("win32").path_of, names)) == stored
-    assert list(map(StoredNames("darwin").path_of, ["a:b", "A:b"])) == ["a:b", "A:b (2)"]
-    assert list(map(StoredNames("linux").path_of, names)) == names
+    assert [*filter(StoredNames("win32").can_store, names)] == ["A.log", "A.log", "D/f", "console"]
+    assert [*filter(StoredNames("darwin").can_store, ["a:b", "A:b"])] == ["a:b"]
+    assert [*filter(StoredNames("linux").can_store, names)] == names
 
 
 def test_a_rename_outlasts_a_scanner_but_not_for_ever(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:

@@ -26,7 +26,8 @@ def write(names):
     return sys.platform
 
 with corpgrid.Executor(outputs=["out\\\\*"]) as executor:
-    print(sys.platform, *(executor.submit(write, names).result() for names in (["run-12:30.log", "A.log", "aux.log"], ["a.log"])))
+    print(sys.platform, executor.submit(write, ["A.log"]).result())
+    print(*(executor.submit(write, [name]).exception().code for name in ("run-12:30.log", "aux.log", "a.log")))
 `;
 
 let grid: Grid;
@@ -52,13 +53,11 @@ afterAll(async () => {
   await grid.end();
 });
 
-it('a Python program on Windows gets its results, and outputs whose names Windows cannot store', { timeout: LONG }, async () => {
+it('a Python program on Windows gets its results, and errors for outputs whose names Windows cannot store', { timeout: LONG }, async () => {
   const cwd = `${wine.home}\\project`;
   wine.write(cwd, [['main.py', PROGRAM]]);
   const env = { CORPGRID_URL: grid.url, CORPGRID_KEY: grid.adminKey, WINEPATH: `${PREFIX}\\Library\\bin`, PYTHONIOENCODING: 'utf-8' };
   const ended = await wine.run([`${PREFIX}\\python.exe`, 'main.py'], { cwd, env });
-  expect(ended, ended.stderr).toMatchObject({ code: 0, stdout: expect.stringMatching(/Zoë[^]*win32 linux linux/) });
-  expect(ended.stderr).toContain('out/a.log as out/a (2).log');
-  const read = (name: string): string => readFileSync(wine.pathOf(`${cwd}\\out\\${name}`), 'utf8');
-  expect(['run-12_30.log', 'A.log', '_aux.log', 'a (2).log'].map(read)).toEqual(['run-12:30.log', 'A.log', 'aux.log', 'a.log']);
+  expect(ended, ended.stderr).toMatchObject({ code: 0, stdout: expect.stringMatching(/Zoë[^]*win32 linux\s+(OUTPUT_REFUSED\s+){3}/) });
+  expect(readFileSync(wine.pathOf(`${cwd}\\out\\A.log`), 'utf8')).toBe('A.log');
 });

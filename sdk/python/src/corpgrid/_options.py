@@ -5,7 +5,6 @@ import os
 import re
 import sys
 import time
-import warnings
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field, replace
 from pathlib import Path
@@ -223,12 +222,12 @@ def reservations(cpus: float | None, memory: str | int | None, job: Mapping[str,
     return {"cpus": cores if cpus is None else cpus, "memory_mib": mib if memory is None else mebibytes(memory, "memory", 2**24)}
 
 
-def merged(base: Mapping[str, Any], fields: Mapping[str, Any], warns: bool = True) -> dict[str, Any]:
-    """`fields` replace those of `base` at every level, unless they are None."""
+def merged(base: Mapping[str, Any], fields: Mapping[str, Any], is_strict: bool = True) -> dict[str, Any]:
+    """`fields` replace those of `base` at every level, unless they are None. If it `is_strict`, it raises ValueError for a conflict."""
     result = dict(base)
     for name, value in fields.items():
         if value is not None:
-            if warns and not isinstance(value, dict) and result.get(name, value) != value:
-                warnings.warn(f"the field {name!r} of job is ignored, because the executor sets it to {value!r}", stacklevel=1)
-            result[name] = merged(result.get(name, {}), value, warns) if isinstance(value, dict) else value
+            if is_strict and not isinstance(value, dict) and result.get(name, value) != value:
+                raise ValueError(f"remove the field {name!r} from job, because the executor sets it to {value!r}")
+            result[name] = merged(result.get(name, {}), value, is_strict) if isinstance(value, dict) else value
     return result

@@ -23,6 +23,7 @@ from ._worker.unpickling import load, shared_bytes
 
 MAX_FILES = 16
 """Of one pickled value. A shard has at most 64 bundles."""
+_NUMBERS = frozenset((int, float, bool, type(None)))
 _SHARED_BYTES = 32 * 2**10
 """A piece of this size is uploaded as a file when it is seen for the second time."""
 _LARGE_BYTES = 2**20
@@ -204,6 +205,9 @@ class Packer:
         self.top: Top | None = None
 
     def pack_arguments(self, args: tuple[Any, ...], kwargs: dict[str, Any]) -> Packed:
+        # Only to save time: numbers need no pickler of their own.
+        if not kwargs and _NUMBERS.issuperset(map(type, args)) and len(data := pickle.dumps((args, kwargs), 5)) < _SHARED_BYTES:
+            return Packed(((1, (data,), ()), None), len(data), (), ())
         args, kwargs = tuple(map(_wrapped, args)), {name: _wrapped(value) for name, value in kwargs.items()}
         return self.pack((args, kwargs), "the arguments", filter(may_be_large, (*args, *kwargs.values())), takes_futures=True)
 

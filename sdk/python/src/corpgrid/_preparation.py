@@ -227,7 +227,7 @@ class Session:
             if not self.has_unexamined_files and not undelivered:
                 return touched, []
             self.has_unexamined_files = False
-            new = [*self.inputs.add_new(self._versions), *self.inputs.folders()]
+            new = [*self.inputs.add_new(self._versions), *self.inputs.folders(), *self.inputs.dangling]
             named = {*self.inputs.named_files(), *self._package_data}
             earlier, self._versions = self._versions, _versions_of({*named, *new, *self._versions}, self.outputs.links)
             changed = {path for path, version in self._versions.items() if version != earlier.get(path)}

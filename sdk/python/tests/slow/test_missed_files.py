@@ -25,6 +25,12 @@ def count(_):
     return sqlite3.connect("data/shop.db").execute("select count(*) from t").fetchone()[0]
 def shell(line):
     return subprocess.run(line, shell=True, capture_output=True, text=True).stdout.split()
+def crowded(pattern, line):
+    for number in range(1500):
+        os.makedirs(os.path.dirname(name := pattern.format(number)), exist_ok=True)
+        sqlite3.connect(name).executescript("pragma synchronous=off; create table t (n)").connection.close()
+        os.remove(name)
+    return shell(line)
 with corpgrid.Executor(2, cpus=0.2, memory="256M", pip="packaging", progress=False, **json.loads(sys.argv[1])) as grid:
     print(eval(sys.argv[2]))
 """
@@ -70,6 +76,12 @@ def test_a_call_that_runs_again_prints_once(durable: bool) -> None:
 @pytest.mark.parametrize("durable", [True, False])
 def test_sqlite_without_its_log_runs_again_with_it(durable: bool) -> None:
     assert run(COUNT, durable=durable, files=["data/shop.db"], outputs=[]) == ("2", [])
+
+
+@pytest.mark.parametrize("pattern", ["data/{}.db", "new/{}/a.db"])
+def test_many_databases_neither_hide_a_miss_nor_cause_a_warning(pattern: str) -> None:
+    Path("data/a.txt").write_text("found")
+    assert run(f"grid.submit(crowded, {pattern!r}, 'cat data/a.txt').result()") == ("['found']", [])
 
 
 def test_a_call_that_cannot_run_again_raises_and_the_advice_works() -> None:

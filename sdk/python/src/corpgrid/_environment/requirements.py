@@ -14,7 +14,7 @@ from .._errors import GridError, MissingFileError, grid_error
 from .installed import installed_packages
 
 _MAX_DEPTH = 16
-_IGNORED = ("--pre", "--prefer-binary", "--only-binary", "--no-binary", "--trusted-host", "--use-feature")
+_IGNORED = ("--prefer-binary", "--only-binary", "--no-binary", "--trusted-host", "--use-feature")
 _SOURCES = ("-i", "--index-url", "--extra-index-url", "-f", "--find-links", "--no-index")
 _FROM_INDEX = "remove it: packages come from the indexes that the builder's uv is configured with"
 _AS_UTF8 = "save the file as plain text in UTF-8"
@@ -97,8 +97,6 @@ def _read_file(file: Path, found: Requirements, target: list[str], depth: int) -
         first, start = lines.pop() if lines and lines[-1][1].endswith("\\") else (number, "")
         lines.append((first, start[:-1] + re.sub(r"(^|\s)#.*", "", line).rstrip()))
     lines = [(number, text.strip()) for number, text in lines if text.strip()]
-    if not lines and target is found.packages:
-        warnings.warn(f"{file} lists no packages", stacklevel=1)
     for number, text in lines:
         where = f"line {number} of {file}"
         option, value = match.groups() if (match := re.fullmatch(r"(--[\w-]+|-\w)[ =]*(.*)", text)) else ("", "")
@@ -108,7 +106,7 @@ def _read_file(file: Path, found: Requirements, target: list[str], depth: int) -
             named = file.parent / value.strip("\"'").removeprefix("file:")
             _read_file(named, found, target if option in ("-r", "--requirement") else found.constraints, depth + 1)
         elif option in _IGNORED:
-            warnings.warn(f"{where}: {option} is ignored", stacklevel=1)
+            warnings.warn(f"{where}: {option} is ignored, so the build may take longer or fail", stacklevel=1)
         elif option != "--require-hashes" and not (option in _SOURCES and re.fullmatch(r"https://pypi\.(python\.)?org/simple/?", value)):
             raise _bad(f"{where}: the option {option} is not supported", _FROM_INDEX if option in _SOURCES else "remove the line")
 
@@ -139,5 +137,5 @@ def _script_header(file: Path) -> list[str]:
     for setting in header.get("tool", {}).get("uv", {}):
         if setting in ("sources", "index") or f"--{setting}" in _SOURCES:
             raise _bad(f"the header of {file}: tool.uv.{setting} is not supported", _FROM_INDEX)
-        warnings.warn(f"the header of {file}: tool.uv.{setting} is ignored", stacklevel=1)
+        raise _bad(f"the header of {file}: tool.uv.{setting} is not supported", "remove it, and give exact versions in dependencies")
     return list(_strings("dependencies", header.get("dependencies")))

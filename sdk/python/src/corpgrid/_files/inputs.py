@@ -13,7 +13,7 @@ from .._program.secrets import has_secret_content, is_secret_file
 from .._worker.messages import Layout
 from .._worker.patterns import REPLACED_FOLDER, is_cache, literal_start
 from .._worker.system import descriptors_of
-from .links import Links, SentPaths
+from .links import Links, SentPaths, is_dangling
 from .project import Listing, is_of_tool
 from .record import MIRROR, Miss, Origin
 
@@ -51,6 +51,8 @@ class Inputs:
         """The entries that a call has listed, and that cannot be sent."""
         self.names: list[Path] = []
         """The folders, stand-ins, links and linked files of the last `place`."""
+        self.dangling: set[Path] = set()
+        """The links that were sent unasked because they led to nothing. They give no right to send a later target."""
         self.sent = SentPaths()
         """That of `origin`. It follows the files of a single worker."""
         origin = _origin_of(cwd, cwd, [cwd])
@@ -93,6 +95,7 @@ class Inputs:
         """
         cwd, missed = self._cwd, {each.path for each in misses}
         self._missed.update(each.path for each in misses if not each.is_listed)
+        names = {each.path for each in misses if each.is_listed or is_dangling(each.path)}
         if is_project(cwd) and any(path.is_relative_to(cwd) and path not in self._added for path in missed):
             listing = Listing([str(cwd)])
             beside = {path.parent for path in missed}.union(missed)
@@ -103,8 +106,8 @@ class Inputs:
                     files = narrower
             folders = {*map(Path, listing.folders)}
             self._include(listing, files, folders if len(folders) <= _MAX_FOLDERS else folders & beside)
-            self._add_names({each.path for each in misses if each.is_listed} - self._added - self._linked())
-        return self._added | self._linked() | self._listed.intersection(each.path for each in misses if each.is_listed)
+            self._add_names(names - self._added - self._linked())
+        return self._added | self._linked() | (self._listed & names)
 
     def add_small_project(self, was_returned: Callable[[Path], bool]) -> bool:
         """Returns whether it has added the project, which it does only without `files`."""
@@ -128,8 +131,8 @@ class Inputs:
     def _include(self, listing: Listing, files: set[Path], folders: set[Path]) -> None:
         self._added |= {path for path in files | folders if self._may_add(path)}
         self._seen.update((folder, _names_in(folder)) for folder in folders & self._added)
-        links = (each for each in map(Path, listing.withheld) if each.name[0] != "." and each.is_symlink() and self._may_add(each))
-        self._links = [link for link in links if link.is_dir() and link.parent in self._added]
+        links = (each for each in map(Path, listing.withheld) if each.name[0] != "." and each.is_symlink() and each.is_dir())
+        self._links = [link for link in links if self._may_add(link) and link.parent in self._added]
 
     def _added_links(self) -> dict[Path, Path]:
         """Those that lead to an added folder now, with it. A call misses any other."""
@@ -153,11 +156,13 @@ class Inputs:
         """Adds and returns what the program has made in the added folders, because a miss may cost a single worker its state."""
         earlier, self._seen = self._seen, {folder: _names_in(folder) for folder in self._seen}
         new = [folder / name for folder, names in self._seen.items() for name in names - earlier[folder] if not is_of_tool(name)]
+        self.dangling.update(filter(is_dangling, new))
         new = [path for path in new if path.name[0] != "." and not path.is_symlink() and os.access(path, os.R_OK)]
         self._postpone(opened := _opened(path for path in new if path.is_file()))
         new = [path for path in new if path not in opened]
         with contextlib.suppress(FileNotFoundError):  # The program may still be removing them.
             below = Listing(str(path) for path in new if path.is_dir() and not os.path.exists(path / "pyvenv.cfg"))
+            self.dangling.update(filter(is_dangling, map(Path, below.withheld)))
             opened = _opened(map(Path, below.files))
             files = [path for path in (*new, *map(Path, below.files)) if path not in known and path not in opened and path.is_file()]
             files = not_ignored(self._cwd, files)
@@ -244,11 +249,14 @@ class Inputs:
         )
         stand_ins = {path: path.stat() for path in sorted(unsent) if path.is_file()}
         made += [*filter(Path.is_dir, unsent), *{path.parent for path in stand_ins}]
+        self.dangling = {linked.follow(path.parent) / path.name for path in unsent if is_dangling(path)} - linked.found.keys()
+        for link in self.dangling:
+            linked.add_unfollowed(link)
         self.names = sorted({*made, *stand_ins, *real.symmetric_difference(files), *linked.found})
 
         def name_of(path: Path) -> str:
             """The links to other unsent paths count as their targets."""
-            link = next((each for each in (*reversed(path.parents), path) if each in linked.found), None)
+            link = next((each for each in (*reversed(path.parents), path) if each in linked.found and each.exists()), None)
             return name_of(linked.found[link][1] / path.relative_to(link)) if link else Path(os.path.relpath(path, cwd)).as_posix()
 
         names = sorted({*map(name_of, made)})
@@ -344,18 +352,20 @@ def _project_folders(project: Path, only_empty: bool) -> Iterator[Path]:
 
 
 def _withheld_in(folder: Path) -> Iterator[Path]:
-    """The hidden entries, those that look secret, and the caches."""
+    """The hidden entries, those that look secret, the caches, and the links that lead to nothing."""
     with contextlib.suppress(OSError):
         for entry in list(os.scandir(folder)):
             name = entry.name
-            is_withheld = name[0] == "." or is_secret_file(name) or (entry.is_dir() and is_cache(str(folder), name))
+            is_broken = entry.is_symlink() and is_dangling(folder / name)
+            is_withheld = is_broken or name[0] == "." or is_secret_file(name) or (entry.is_dir() and is_cache(str(folder), name))
             if is_withheld and name != "__pycache__" and not name.startswith(".corpgrid-") and _may_stand_in(folder / name):
                 yield folder / name
 
 
 def _may_stand_in(path: Path) -> bool:
     with contextlib.suppress(OSError):
-        return REPLACED_FOLDER not in path.parts and (path.is_dir() or (path.is_file() and path.stat().st_size <= MAX_STAND_IN_BYTES))
+        fits = is_dangling(path) or path.is_dir() or (path.is_file() and path.stat().st_size <= MAX_STAND_IN_BYTES)
+        return fits and REPLACED_FOLDER not in path.parts
     return False
 
 

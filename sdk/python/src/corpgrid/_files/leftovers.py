@@ -19,14 +19,17 @@ from pathlib import Path
 from typing import Any, NamedTuple
 
 from .._worker.messages import HOME_START, TEMPORARY_START
+from .project import InodeVersion, current_version
 
 _REMOVALS = {"os.remove": 1, "os.rename": 2, "shutil.rmtree": 1}
 """With the place of the descriptor to which the path may be relative."""
 _LISTINGS = ("os.listdir", "os.scandir")
 _COMMANDS = {"os.system": 0, "subprocess.Popen": 1}
 """With the place of the command among the arguments."""
+_STARTS = (*_COMMANDS, "os.posix_spawn", "os.forkpty")
+_MAX_PROBES = 100
 _MISS = "corpgrid.miss"
-_EVENTS = frozenset((*_REMOVALS, *_LISTINGS, *_COMMANDS, "os.rmdir", "glob.glob", _MISS))
+_EVENTS = frozenset((*_REMOVALS, *_LISTINGS, *_STARTS, "os.rmdir", "glob.glob", _MISS))
 _watchers: "weakref.WeakSet[Leftovers]" = weakref.WeakSet()
 _lock = threading.RLock()
 
@@ -46,6 +49,10 @@ class Leftovers:
         """The files at or below each path."""
         self._touched: dict[Path, bool] = {}
         """With whether the program has surely removed it."""
+        self._probes: dict[Path, InodeVersion | None] = {}
+        """The local folders of the files, since the program has started a command."""
+        self._unlisted: set[Path] = set()
+        """Those of them whose access time was set to zero."""
 
     def watch(self, names: Iterable[str]) -> None:
         """The device chose them, so they only ever make workers lose their own files."""
@@ -62,7 +69,33 @@ class Leftovers:
                 _watchers.add(self)
                 _install()
 
+    def expect_command(self) -> None:
+        """A command such as `make clean` need not name the files, so it gets their folders to remove or to list, as with a pool."""
+        self._check_probes()
+        files = [file for file, (start, _) in self._files.items() if not start]
+        self.touch([file for file in files if file.parent == self._project], is_removed=False)
+        folders = {folder for file in files for folder in file.parents if self._project in folder.parents}
+        for folder in sorted(folders, key=lambda each: len(each.parts))[:_MAX_PROBES]:
+            with contextlib.suppress(OSError):
+                if (folder.parent == self._project or folder.parent in self._probes) and not os.path.islink(folder):
+                    folder.mkdir(exist_ok=True)
+                    self._probes[folder] = current_version(folder)
+                    os.utime(folder, ns=(0, folder.stat().st_mtime_ns))
+                    self._unlisted.add(folder)
+
+    def _check_probes(self) -> None:
+        for folder, version in [*self._probes.items()]:
+            with contextlib.suppress(OSError):
+                if current_version(folder) != version:
+                    del self._probes[folder]
+                    self.touch([folder], is_removed=True)
+                elif folder in self._unlisted and folder.stat().st_atime_ns:
+                    self.touch([folder], is_removed=False)
+        self._unlisted.clear()
+
     def concerned(self, event: str, args: tuple[Any, ...]) -> list[Path]:
+        if event in _STARTS and event not in _COMMANDS:
+            return []
         if event in _COMMANDS:
             command = args[_COMMANDS[event]]
             text = " ".join(map(os.fsdecode, command if isinstance(command, list | tuple) else [command]))
@@ -94,6 +127,7 @@ class Leftovers:
         """The names on the workers of the outermost paths that the program lacks, each with whether it has surely removed it."""
         found: dict[str, bool] = {}
         with _lock:
+            self._check_probes()
             touched, self._touched = self._touched, {}
             for path, is_removed in sorted(touched.items(), key=lambda item: not item[1]):
                 for file in [*self._below.get(path, ())]:
@@ -117,6 +151,7 @@ class Leftovers:
         with _lock:
             self._files.clear()
             self._below.clear()
+            self._probes.clear()
 
 
 def _is_of_program(event: str) -> bool:
@@ -142,6 +177,8 @@ def _note(event: str, args: tuple[Any, ...]) -> None:
     if event in _EVENTS and _is_of_program(event):
         with _lock, contextlib.suppress(OSError, TypeError, ValueError):  # A descriptor has no path.
             for watcher in _watchers:
+                if event in _STARTS:
+                    watcher.expect_command()
                 watcher.touch(watcher.concerned(event, args), event in _REMOVALS)
 
 

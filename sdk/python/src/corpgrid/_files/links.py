@@ -7,6 +7,10 @@ from pathlib import Path
 _MAX_LINKS = 40
 
 
+def is_dangling(path: Path) -> bool:
+    return os.name == "posix" and os.path.islink(path) and not os.path.exists(path)
+
+
 class Links:
     def __init__(self, project: Path) -> None:
         self._project = project
@@ -23,10 +27,16 @@ class Links:
             if self._project in own.parents and own.is_symlink():
                 target = Path(os.path.normpath(own.parent / (text := os.readlink(own))))
                 # After a link, `..` leads elsewhere than it seems to.
-                target = target if target.resolve() == own.resolve() else own.resolve()
+                target = target if os.path.realpath(target) == os.path.realpath(own) else Path(os.path.realpath(own))
                 self._real[path] = self.follow(target, depth + 1)
                 self.found[own] = text, self._real[path]
         return self._real[path]
+
+    def add_unfollowed(self, path: Path) -> None:
+        """Adds a link whose target is not sent with it."""
+        if self._project in (own := self.follow(path.parent) / path.name).parents:
+            text = os.readlink(own)
+            self.found.setdefault(own, (text, Path(os.path.normpath(own.parent / text))))
 
 
 class SentPaths(set[Path]):

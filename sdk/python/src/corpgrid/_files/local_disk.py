@@ -9,7 +9,8 @@ from pathlib import Path
 from .._program.secrets import is_secret_file
 
 _LOCAL_TYPES = re.compile(r"ext\d|xfs|btrfs|zfs|f2fs|bcachefs|jfs|(tmp|ram|root|squash|ero|ecrypt)fs|overlay|(v|ex)fat|ntfs3?|fuseblk")
-_MAX_LINKS = 16
+_MAX_LINKS = 40
+"""As in Linux."""
 
 
 def _mounts() -> dict[str, bool]:
@@ -30,18 +31,24 @@ class LocalDisk:
         self._project = project
         self._mounts = _mounts()
 
-    def find(self, path: Path, links: int = 0) -> Path | None:
-        """The real path of an existing one that is absolute and normalized. It follows links itself, so that each step is checked first."""
+    def find(self, path: Path, links: int = 0, link: Path | None = None) -> Path | None:
+        """The real path of an existing one that is absolute and normalized. It follows links itself, so that each step is checked first.
+
+        A `link` of the project that leads to nothing counts as itself.
+        """
         real = Path()
         for at, part in enumerate(path.parts):
             real /= part
             if self._project.is_relative_to(real):
                 continue
-            if links > _MAX_LINKS or not self._is_local(real) or not os.path.lexists(real):
+            if not self._is_local(real):
                 return None
+            if links > _MAX_LINKS or not os.path.lexists(real):
+                return link
             with contextlib.suppress(OSError, ValueError):  # It is no link.
                 target = real.parent.joinpath(os.readlink(real), *path.parts[at + 1 :])
-                return self.find(Path(os.path.normpath(target)), links + 1)
+                is_own = real == path and self._project in path.parents
+                return self.find(Path(os.path.normpath(target)), links + 1, link or (path if is_own else None))
         return real
 
     def is_private(self, path: Path) -> bool:

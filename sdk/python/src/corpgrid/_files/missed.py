@@ -27,7 +27,7 @@ from .._worker.patterns import found_by, has_wildcard, is_cache, is_home_cache, 
 from .._worker.scan import birth_time, digest_of
 from .former_versions import former_versions_of
 from .local_disk import LocalDisk
-from .record import Miss, MissFinder, Origin, named, notes_on
+from .record import UNWATCHED, Miss, MissFinder, Origin, named, notes_on
 from .returned import ReturnedFiles
 from .unsent import Unsent
 
@@ -46,6 +46,7 @@ class _Report(NamedTuple):
     caches: Sequence[str] = ()
     leftovers: Sequence[str] = ()
     may_lose_data: bool = False
+    has_subprocess: bool = False
 
 
 def _report_of(record: Record) -> _Report:
@@ -98,7 +99,7 @@ class MissedFiles:
         self.leftovers: list[str] = []
         """The other new files of that shard that stay on its worker."""
         self.needs_new_workers = False
-        self._has_failed = self._has_cut_record = False
+        self._has_failed = False
 
     def next_results(self) -> None:
         """The records that were read so far may lack the shards of these."""
@@ -121,7 +122,8 @@ class MissedFiles:
         former_versions_of(self._options.cwd).are_needed |= any(report.may_lose_data for report in reports)
         self._explained.update(discarded)
         self._searched.clear()
-        searched, recorded = [[*self._searched_for(report, sent_at)] for report in reports], self._recorded(result, sent_at)
+        searched = [[*self._searched_for(report, sent_at)] for report in reports]
+        recorded = self._recorded(result, sent_at, any(report.has_subprocess for report in reports))
         own = [[miss for miss in misses if not _has_stand_in(miss.path, discarded)] for misses in searched]
         reported = {miss.path for misses in own for miss in misses}
         shared = [miss for miss in recorded if miss.path not in reported]
@@ -146,9 +148,7 @@ class MissedFiles:
         """Takes the record of the whole job."""
         if record is None or not self._options.watch:
             return
-        # The merged record of many shards may be cut, but misses were searched in that of each shard.
-        observations = [each for each in record["observations"] if self._has_cut_record or not _is_cut(each)]
-        for text in notes_on({**record, "observations": observations}, self._has_failed):
+        for text in notes_on(record, self._has_failed):
             notice(text)
 
     def _path_of(self, name: str) -> Path:
@@ -201,7 +201,7 @@ class MissedFiles:
             return is_older and not is_cache(str(cwd), path.relative_to(cwd).as_posix())
         return is_older and not (prefix in path.parents and cwd in prefix.parents)
 
-    def _recorded(self, result: Mapping[str, Any], sent_at: float) -> list[Miss]:
+    def _recorded(self, result: Mapping[str, Any], sent_at: float, has_subprocess: bool) -> list[Miss]:
         """What libraries and subprocesses have missed in a shard."""
         if not self._options.watch or result.get("is_reply"):
             return []
@@ -213,7 +213,8 @@ class MissedFiles:
         ]
         fields = ("kind", "subject", "detail", "failed")
         observations = [dict(zip(fields, (*each, False), strict=True)) for attempt in attempts for each in attempt["observations"]]
-        self._has_cut_record |= any(map(_is_cut, observations))
+        if has_subprocess and not attempts and self._get("/record")["unwatched"]:
+            observations = [UNWATCHED]
         subjects = {
             posixpath.join("/work", re.sub(r"^~(?=/)", "/tmp", str(each["subject"]))) for each in observations if each["kind"] == "missing"
         }
@@ -229,15 +230,22 @@ class MissedFiles:
 
     def _elsewhere(self, observations: list[Any]) -> Iterator[Miss]:
         """Of the files that only the folder of a detached map has."""
-        for kind, subject in ((each["kind"], each["subject"]) for each in observations):
-            if kind in ("missing", "listed") and subject and (unsent := self.unsent()):
-                for miss in map(self._miss_of, unsent.of_record(kind, subject)):
+        for kind, subject, detail in ((each["kind"], each["subject"], each["detail"]) for each in observations):
+            if kind in ("missing", "listed", "searched", "walked") and subject and (unsent := self.unsent()):
+                for miss in map(self._miss_of, unsent.of_record(kind, subject, detail)):
                     if not (self._is_searched(miss.path) if kind == "listed" else miss.path in self._explained):
-                        yield miss
+                        yield miss if kind in ("missing", "listed") else miss._replace(how="possible")
 
     def _counted(self, observations: list[Any], sent_at: float) -> Iterator[Miss]:
         """As for `corpgrid run`, the machine's software and the hidden files of the home do not count."""
-        for miss in MissFinder(self._origin).new_misses({"observations": observations}, math.inf) if observations else ():
+        if not observations:
+            return
+        finder = MissFinder(self._origin)
+        for miss in finder.possible_misses(observations):
+            is_code = miss.path in self._explained or str(miss.path) in source_files
+            if miss.path == self._options.cwd or (not is_code and self._is_missed(miss.path, sent_at, False)):
+                yield miss
+        for miss in finder.new_misses({"observations": observations}, math.inf):
             path = miss.path
             is_searched = miss.is_listed and self._is_searched(path)
             is_setting = miss.how == "system" or (miss.how == "home" and "/." in path.as_posix())
@@ -256,8 +264,12 @@ class MissedFiles:
             if (moved and added) or any(each.path in added and not (each.path in origin.sent and origin.translates) for each in misses):
                 return REPEAT
         # If a call has created a file that this machine has, its delivery decides.
-        if misses := [miss for miss in misses if miss.how not in ("created", "unsure")]:
-            return self._error_for(misses, f" {_STAYS} {ONE_WORKER_FIX}" if stays and self._add else "")
+        if certain := [miss for miss in misses if miss.how not in ("created", "unsure", "possible")]:
+            return self._error_for(certain, f" {_STAYS} {ONE_WORKER_FIX}" if stays and self._add else "")
+        if possible := [os.path.relpath(miss.path, cwd) for miss in misses if miss.how == "possible"]:
+            message = f"A call may have missed {named(possible)}: it used too many paths, or a subprocess could not be watched."
+            fix = "Name what subprocesses and compiled libraries read in Executor(files=[...]), and add watch=False."
+            return NotReproducibleError("NOT_SENT", message, path="watch", fix=fix)
         if self.lacks_unsent and (failed := [each.pattern for each in report.searches if each.matches == 0]):
             message = f"A call found no {named(failed)} on its worker, and a viewer cannot check whether the map's folder had it."
             return NotReproducibleError("NOT_SENT", message, fix="Collect the map with the key of a submitter.")
@@ -317,10 +329,6 @@ class MissedFiles:
         return NotReproducibleError("NOT_SENT", f"A call found no {named(names.values())} on its worker.", path="files", fix=fix)
 
 
-def _is_cut(observation: Mapping[str, Any]) -> bool:
-    return (observation["kind"], observation["subject"]) == ("incomplete", "bound")
-
-
 def _has_added_python_to_path() -> bool:
     """A search then goes on in the worker's own PATH, and finds its Python."""
     now, before = (each.get("PATH", "").split(os.pathsep).count(os.path.dirname(sys.executable)) for each in (os.environ, INHERITED))
@@ -334,7 +342,7 @@ def _python_error() -> GridError:
 
 def _is_older(path: Path, moment: float) -> bool:
     with contextlib.suppress(OSError):
-        status = path.stat()
+        status = path.stat() if path.exists() else path.lstat()
         return min(status.st_mtime, status.st_ctime) <= moment
     return False
 

@@ -18,7 +18,7 @@ from pathlib import Path
 from typing import Any
 
 from .._connection import Connection
-from .._console import notice, printable
+from .._console import printable
 from .._decode import decode, malformed
 from .._errors import GridError, OutputError
 from .._options import Options
@@ -68,7 +68,7 @@ class Outputs:
         self.returned = ReturnedFiles(options.cwd)
         self.collected = ReturnedFiles(options.cwd, job) if job else None
         self._detached_at = detached_at
-        self._stored = StoredNames().path_of
+        self._names = StoredNames()
 
     def note_ending(self, record: Record, miss: GridError | None) -> None:
         """Of each call, before its files are delivered."""
@@ -87,7 +87,7 @@ class Outputs:
     def deliver(
         self, payload: bytes, result: Mapping[str, Any], raised: BaseException | None, since: float = 0, sent: Set[Path] = frozenset()
     ) -> BaseException | None:
-        """Takes the payload of an `Outcome.FILES` in a shard's result, and returns the call's exception, which is its own if it raised.
+        """Takes the payload of an `Outcome.FILES` in a shard's result, and returns the call's exception: a refusal, or else `raised`.
 
         `since` is when the call was submitted. It may replace the files that were delivered before. Its worker has had the `sent` files.
         """
@@ -95,9 +95,8 @@ class Outputs:
             self._receive(payload, result, since, sent)
         except Exception as error:
             self._note_undelivered(payload, error)
-            if raised is None:
-                return error.with_traceback(None)
-            notice(error.message if isinstance(error, GridError) else str(error))
+            error.__cause__ = raised or error.__cause__
+            return error.with_traceback(None)
         return raised
 
     def _is_trusted(self, device: str | None) -> bool:
@@ -123,14 +122,14 @@ class Outputs:
         details |= {name: (details[name][0] & ~RENEWED, details[name][1]) for name in renewed}
         links = {name for name, (mode, _) in details.items() if name in files and stat.S_ISLNK(mode & 0xFFFF)}
         written = {name: data for name, data in files.items() if details.get(name, (0, 0))[0] != DELETED}
-        deleted = {self._cwd / self._stored(name.rstrip("/")) for name in files.keys() - written}
+        deleted = {self._cwd / name.rstrip("/") for name in files.keys() - written}
         with self._lock:
             for name, data in files.items():
                 mode, modified = details.get(name, (0, 0))
                 try:
                     problem = self._problem(name if data else name.removesuffix("/"), device, links, mode)
                     problem = problem or self._problem_of_age(name, data)
-                    is_free = self._cwd / self._stored(name.rstrip("/")) in deleted
+                    is_free = self._cwd / name.rstrip("/") in deleted
                     if name in links:
                         problem = problem or self._problem_of_link(name, os.fsdecode(data), written, sent, device, is_free)
                     elif mode == DELETED:
@@ -148,37 +147,35 @@ class Outputs:
                     raise _error(
                         f"The file {name[:300]!r} of a call on {result.get('deviceName') or 'a device'} {problem[0]}.", problem[1], written
                     )
-            folders = {each for name in written for each in Path(self._stored(name.rstrip("/")), "x").parents}
+            folders = {each for name in written for each in Path(name.rstrip("/"), "x").parents}
             new = [each for each in folders if f"{each.as_posix()}/" in details and not (self._cwd / each).is_dir()]
             new += [
                 each for each in folders if (name := each.as_posix()) in (self._patterns or ()) and f"{name}/" in updated & details.keys()
             ]
-            deleted.update(path for name in renewed if (path := self._cwd / self._stored(name)).is_symlink())
+            deleted.update(path for name in renewed if (path := self._cwd / name).is_symlink())
             try:
                 for path in itertools.filterfalse(Path.is_symlink, deleted):
                     self._former.keep(path, b"")
                 with _deleting(deleted):
                     for name, data in written.items():
                         if name.endswith("/"):
-                            (self._cwd / self._stored(name[:-1])).mkdir(parents=True, exist_ok=True)
+                            (self._cwd / name[:-1]).mkdir(parents=True, exist_ok=True)
                         elif name in links:
                             self._write_link(name, data)
                         else:
                             self._write(name, data, *details.get(name, (0, 0)))
                 for folder in new:
                     (self._cwd / folder).chmod(_folder_mode(details[f"{folder.as_posix()}/"][0]))
-                self.links.update(self._cwd / self._stored(name) for name in links if self._is_single and self._patterns is None)
+                self.links.update(self._cwd / name for name in links if self._is_single and self._patterns is None)
                 # The program may have written to a continued file meanwhile.
                 kept = files.keys() if self._patterns is None else files.keys() - links
                 whole = (name for name in kept if details.get(name, (0, 0))[0] != CONTINUED)
-                for path in [*folders, *(Path(self._stored(name.rstrip("/"))) for name in whole)] if self._is_single else ():
+                for path in [*folders, *(Path(name.rstrip("/")) for name in whole)] if self._is_single else ():
                     self.versions[self._cwd / path] = current_version(self._cwd / path, self.links)
                 for name in () if self._is_single else updated & written.keys():
-                    self.versions[self._cwd / self._stored(name)] = current_version(self._cwd / self._stored(name))
+                    self.versions[self._cwd / name] = current_version(self._cwd / name)
             except OSError as error:
                 raise _error(f"A file of a call cannot be written: {error}", None, written) from None
-        if renamed := [f"{name} as {self._stored(name)}" for name in files if name[-1] != "/" and self._stored(name) != name]:
-            notice(printable(f"this system cannot store the names of some outputs. It has {', '.join(renamed[:5])}."))
 
     def _problem(self, name: str, device: str | None, links: Set[str], mode: int) -> tuple[str, str | None] | None:
         parts = name.split("/")
@@ -186,11 +183,13 @@ class Outputs:
         is_below_link = any("/".join(parts[:length]) in links for length in range(1, min(len(parts), 65)))
         if is_bad or (is_below_link and mode != DELETED) or len(name) > 2048 or len(parts) > 64:
             return "has a name that cannot be used here", None
-        starts = [self._cwd / self._stored(literal_start(pattern)) for pattern in self._patterns or () if matches(pattern, name)]
+        if not self._names.can_store(name):
+            return "has a name that this system refuses, or cannot tell from that of another output", "Write it under another name."
+        starts = [self._cwd / literal_start(pattern) for pattern in self._patterns or () if matches(pattern, name)]
         starts = [self._cwd] if self._patterns is None else starts
         if not starts:
             return "matches no pattern of outputs=", "Give this executor the outputs= with which the calls were submitted."
-        path = self._cwd / self._stored(name)
+        path = self._cwd / name
         real = path.parent.resolve() / path.name if name in links else path.resolve()
         starts = [self._cwd if name in links and start == path else start for start in starts]
         below = [real.relative_to(start.resolve()).parts for start in starts if real.is_relative_to(start.resolve())]
@@ -209,7 +208,7 @@ class Outputs:
         return None
 
     def _problem_of_age(self, name: str, data: bytes) -> tuple[str, str] | None:
-        path = self._cwd / self._stored(name.rstrip("/"))
+        path = self._cwd / name.rstrip("/")
         is_other = self.collected and path.is_file() and not self.collected.has(path) and self.returned.has(path)
         if is_other and path.lstat().st_ctime > self._detached_at and path.read_bytes() != data:
             return "was written by another call after the map was detached", "Move that file away, or collect in another folder."
@@ -217,7 +216,7 @@ class Outputs:
 
     def _problem_of_deletion(self, name: str, deleted: Set[Path], base: object, since: float) -> tuple[str, str] | None:
         """A call may delete what it may replace, and a folder that is then empty."""
-        path = self._cwd / self._stored(name)
+        path = self._cwd / name
         if _is_folder(path):
             is_empty = {*path.iterdir()} <= deleted
             return None if is_empty else ("is a folder that was deleted, but has other files here", "Delete it in the program.")
@@ -236,7 +235,7 @@ class Outputs:
         return None
 
     def _problem_of_mode(self, name: str, mode: int) -> tuple[str, str] | None:
-        path = self._cwd / self._stored(name)
+        path = self._cwd / name
         if not path.exists() or path.stat().st_mode & 0o777 in (mode & 0o777, _folder_mode(mode)) or name in (self._patterns or ()):
             return None
         return (
@@ -248,7 +247,7 @@ class Outputs:
         self, name: str, target: str, files: Mapping[str, bytes], sent: Set[Path], device: str | None, is_free: bool
     ) -> tuple[str, str] | None:
         """An untrusted device may link only to what it has had or written. Another file would later be sent under the link's name."""
-        path = self._cwd / self._stored(name)
+        path = self._cwd / name
         is_same = path.is_symlink() and os.readlink(path) == target
         if os.path.lexists(path) and not (is_same or is_free or self.returned.has(path) or name in (self._patterns or ())):
             return _replaces(name)
@@ -272,7 +271,7 @@ class Outputs:
         self, name: str, data: bytes, base: object, is_update: bool, since: float, details: tuple[int, int]
     ) -> tuple[str, str] | None:
         """`base` is the hash of the worker's file before the call. `is_update` says that the call appended to it, or read it first."""
-        path, quoted = self._cwd / self._stored(name), json.dumps(name)
+        path, quoted = self._cwd / name, json.dumps(name)
         present = digest_of(path) if path.exists() else None
         is_returned = self.returned.has(path) and not path.is_symlink()
         if present and base and base in _stamps_of(path):
@@ -297,7 +296,7 @@ class Outputs:
         return None
 
     def _write(self, name: str, data: bytes, mode: int, modified: int) -> None:
-        path = self._cwd / self._stored(name)
+        path = self._cwd / name
         # A file of the user stays theirs, although a call has written the same content.
         is_returned = not path.exists() or (self.returned.has(path) and not path.is_symlink())
         target = path.resolve()
@@ -309,7 +308,7 @@ class Outputs:
             with open(descriptor, "wb", closefd=False) as file:
                 file.write(data)
             return
-        self._former.keep(path, data)
+        self._former.keep(path, data, is_output=is_returned)
         temporary = target.with_name(f".corpgrid-{uuid.uuid4().hex}") if descriptor is None else target
         try:
             temporary.touch(0o600 if mode else 0o666)
@@ -327,7 +326,7 @@ class Outputs:
         self._note_written(path, hashlib.sha256(data).digest() if is_returned else None)
 
     def _write_link(self, name: str, target: bytes) -> None:
-        path = self._cwd / self._stored(name)
+        path = self._cwd / name
         is_returned = not os.path.lexists(path) or self.returned.has(path)
         path.parent.mkdir(parents=True, exist_ok=True)
         if not path.is_symlink():

@@ -45,12 +45,12 @@ class Listing:
         self.folders[folder] = os.stat(folder).st_mtime_ns
         for entry in list(os.scandir(folder)):
             with contextlib.suppress(FileNotFoundError):  # The workflow removes temporary files at any time.
-                if is_of_tool(entry.name) or (entry.is_dir() and os.path.exists(f"{entry.path}/pyvenv.cfg")):
+                if is_of_tool(entry.name) or (os.path.isdir(entry) and os.path.exists(f"{entry.path}/pyvenv.cfg")):
                     continue
                 is_allowed = entry.name[0] != "." and not is_secret_file(entry.name) and os.access(entry, os.R_OK)
                 if is_allowed and entry.is_dir(follow_symlinks=False):
                     self._add(entry.path)
-                elif is_allowed and entry.is_file():
+                elif is_allowed and os.path.isfile(entry):
                     self.files[entry.path] = version_of(entry.stat())
                 else:
                     self.withheld.add(entry.path)
@@ -61,12 +61,12 @@ def version_of(status: os.stat_result) -> Version:
 
 
 def current_version(path: Path, links: Container[Path] = ()) -> InodeVersion | None:
-    """A folder has only its time of birth and its inode. None if nothing is there. It does not follow the `links`."""
+    """A folder has only its time of birth and its inode. None if nothing is there. It does not follow `links` and dangling ones."""
     try:
         status = os.stat(path, follow_symlinks=path not in links)
         return (0, 0, birth_time(path)) if stat.S_ISDIR(status.st_mode) else version_of(status), status.st_ino
     except OSError:
-        return None
+        return current_version(path, [path]) if path not in links and os.path.islink(path) else None
 
 
 def is_same_file(path: Path, before: InodeVersion | None, now: InodeVersion | None) -> bool:

@@ -21,6 +21,8 @@ _GIT = re.compile(r"(^|/)\.git(/|$)")
 _PROGRAM_OR_SETTING = re.compile(r"/(usr/(local/)?)?s?bin/[^/]+$|/etc/")
 _SYSTEM = re.compile(r"/(usr|s?bin|lib\w*|etc|var|proc|sys|dev|run)/|/[^/]*$")
 _LOADER_CACHE = Path("/etc/ld.so.cache")
+UNWATCHED = {"kind": "incomplete", "subject": "hidden", "detail": "", "failed": False}
+"""Stands for the record of a machine that cannot watch."""
 
 
 class Origin(NamedTuple):
@@ -40,9 +42,10 @@ class Origin(NamedTuple):
 
 class Miss(NamedTuple):
     path: Path
-    how: Literal["relative", "absolute", "home", "system", "created", "companion", "listed", "unsure"]
+    how: Literal["relative", "absolute", "home", "system", "created", "companion", "listed", "unsure", "possible"]
     """By which path the program looked for it, that it then created it, or that it listed its folder. A companion has the stem of a file
-    that the program had. `unsure` is for the source files and hidden entries of a listed folder, which few listings are about."""
+    that the program had. `unsure` is for the source files and hidden entries of a listed folder, which few listings are about.
+    A miss is `possible` if the record has a gap."""
     is_private: bool
     is_listed: bool = False
     """Its name may be all that the program needs."""
@@ -64,7 +67,7 @@ class MissFinder:
     def new_misses(self, record: Mapping[str, Any], sent_at: float) -> list[Miss]:
         """Examines each observation once. A file that is newer than `sent_at` would have been missing locally too."""
         present = {each["subject"] for each in record["observations"] if each["kind"] == "present"}
-        uses_git = any(each["kind"] == "started" and each["subject"].rpartition("/")[2] == "git" for each in record["observations"])
+        uses_git = _uses_git(record["observations"])
         folders = [each["subject"] for each in record["observations"] if each["kind"] == "made"]
         made = tuple(f"{folder}/" for folder in folders if not self._is_of_worker(folder))
         listed = {each["subject"] for each in record["observations"] if each["kind"] == "listed"}
@@ -82,10 +85,37 @@ class MissFinder:
                 found = self._unlisted(subject, each["detail"], present, is_walked) if kind == "listed" else self._existing(subject)
                 is_own = kind == "created" or (kind == "missing" and not each["failed"] and f"{subject}/".startswith(made))
                 for miss in [miss._replace(how="created") for miss in found] if is_own else found:
-                    status = miss.path.stat()
+                    status = miss.path.stat() if miss.path.exists() else miss.path.lstat()
                     if min(status.st_mtime, status.st_ctime) <= sent_at and self._may_matter(miss):
                         misses.append(miss._replace(is_private=self._disk.is_private(miss.path)))
         return misses
+
+    def possible_misses(self, observations: Sequence[Mapping[str, Any]]) -> Iterator[Miss]:
+        """The unsent entries of the folders for which the record lacks paths."""
+        project, uses_git = self._origin.project, _uses_git(observations)
+        for kind, subject, detail in ((each["kind"], each["subject"], each["detail"]) for each in observations):
+            paths: Iterable[Path] = ()
+            if kind in ("searched", "walked") and (subject != "." or detail) and not _is_unsafe(subject):
+                entries = self._candidates("*" if subject == "." else f"{subject.rstrip('/')}/*")
+                folders = {each.path.parent for each in entries if each.how != "system" and self._disk.find(each.path.parent)}
+                paths = (path for folder in folders for path in self._unsent_in(folder, bool(detail), uses_git))
+            elif (kind, subject) == ("incomplete", "hidden"):  # It does not even show the use of a stand-in.
+                unread = (path for path in self._origin.stand_ins if path.name[0] != "." and not self._disk.is_private(path))
+                paths = [*self._unsent_in(project, True, uses_git), *unread]
+            elif (kind, subject, detail) == ("incomplete", "bound", ""):
+                paths = [project]
+            yield from (Miss(path, "possible", self._disk.is_private(path), True) for path in paths)
+
+    def _unsent_in(self, folder: Path, is_deep: bool, uses_git: bool) -> Iterator[Path]:
+        origin = self._origin
+        with contextlib.suppress(OSError, ValueError):
+            for path in sorted(folder.iterdir()):
+                if (path.name == ".git" and not uses_git) or is_cache(str(folder), path.name) or path in origin.stand_ins:
+                    continue
+                if path not in origin.sent and not origin.project.is_relative_to(path):
+                    yield from [path] if self._disk.find(path) else []
+                elif is_deep and path.is_dir() and not path.is_symlink():
+                    yield from self._unsent_in(path, is_deep, uses_git)
 
     def _is_of_worker(self, subject: str) -> bool:
         """The worker itself makes its working directory if no file was sent there, and the folders of which only the names were sent."""
@@ -105,9 +135,7 @@ class MissFinder:
                 yield Miss(folder / absolute[len(start) :], "relative", False)
 
     def _existing(self, subject: str) -> list[Miss]:
-        if re.search(r"//|(^|/)\.\.(/|$)", subject) or (os.name == "nt" and re.search(r"[\\:]", subject)):
-            return []
-        if subject.endswith("pyvenv.cfg") or shared_pattern("machineState").search(subject):
+        if _is_unsafe(subject) or subject.endswith("pyvenv.cfg") or shared_pattern("machineState").search(subject):
             return []
         return [miss for miss in self._candidates(subject) if self._disk.find(miss.path)][:1]
 
@@ -143,6 +171,14 @@ class MissFinder:
         return path not in self._origin.sent
 
 
+def _uses_git(observations: Iterable[Mapping[str, Any]]) -> bool:
+    return any(each["kind"] == "started" and each["subject"].rpartition("/")[2] == "git" for each in observations)
+
+
+def _is_unsafe(subject: str) -> bool:
+    return bool(re.search(r"//|(^|/)\.\.(/|$)", subject) or (os.name == "nt" and re.search(r"[\\:]", subject)))
+
+
 def _is_system_library(path: Path) -> bool:
     """A machine's loader first tries the path in its cache. If the sandbox hides that, as below /opt, it takes the copy in /usr."""
     return _LOADER_CACHE.exists() and os.fsencode(path) + b"\0" in _LOADER_CACHE.read_bytes()
@@ -159,12 +195,3 @@ def notes_on(record: Mapping[str, Any], has_failed: bool) -> Iterator[str]:
     if denied := subjects("denied", has_failed):
         fix = "`corpgrid doctor` on its machine says how to get the full sandbox"
         yield f'before a failure, the sandbox grade "own" refused to write {named(denied)}. {fix}'
-    if record["unwatched"]:
-        yield (
-            "a worker was not watched for missing files. That needs Linux 5.8 and permission to use ptrace, "
-            "and fails with WSL's mirrored networking: `corpgrid doctor` on the machine names the cause"
-        )
-    if "bound" in subjects("incomplete", True):
-        yield "a worker used too many paths to check them all, so it may have missed a file without a warning"
-    if "hidden" in subjects("incomplete", True):
-        yield "a process of a worker could not be watched, so the files that it missed are not named"

@@ -81,7 +81,7 @@ class Unsent:
                 if at == len(parts) - 1 or not has_wildcard(parts[at]):
                     yield from self._matching(folder, parts[at], has_hidden)
 
-    def of_record(self, kind: str, subject: str) -> Iterator[str]:
+    def of_record(self, kind: str, subject: str, detail: str = "") -> Iterator[str]:
         """For an observation of a sandbox, whose home is also its /tmp."""
         subject = f"/tmp{subject[1:]}" if subject.startswith("~/") else subject
         places = [(start, folder) for start, folder in self._places if f"{subject}/".startswith(start) and (start or subject[0] != "/")]
@@ -92,6 +92,8 @@ class Unsent:
             name = posixpath.normpath(f"./{name.removeprefix(f'../{own}')}") if f"{name}/".startswith(f"../{own}/") else name
             if kind == "missing" and name not in self._sources and not name.endswith("pyvenv.cfg") and ".git" not in name.split("/"):
                 yield from self.of_search(glob.escape(name))
+            elif kind in ("searched", "walked") and (subject != "." or detail):
+                yield from self.of_search(posixpath.normpath(f"{glob.escape(name)}/{'**/*' if detail else '*'}"))
             elif kind == "listed" and subject != "." and name != "..":
                 found = self._matching("" if name == "." else name, "*", False)
                 yield from (each for each in found if not each.endswith((".py", ".ipynb")))

@@ -11,7 +11,7 @@ from .._pickling import Reference
 from .._program.secrets import has_secret_content
 from .._worker.messages import Update
 from .inputs import MAX_STAND_IN_BYTES, Inputs
-from .links import Links
+from .links import Links, is_dangling
 
 
 def _may_send(inputs: Inputs, file: Path, size: int) -> bool:
@@ -27,8 +27,11 @@ def upload_updates(
     contents: dict[str, Path] = {}
     project, links, targets = inputs.origin.project, Links(inputs.origin.project), {target for _, target in inputs.sent.links.values()}
     inputs.sent.forget_links(changed)
+    dangling = {path for path in changed if is_dangling(path) or (path in inputs.dangling and path.is_symlink())}
+    for link in dangling:
+        links.add_unfollowed(link)
     # The worker has no place for a new target outside the project, so such a link becomes a copy.
-    real = {path: links.follow(path) if path.exists() else path for path in changed}
+    real = {path: links.follow(path) if path.exists() else path for path in changed - dangling}
     real = {path: each if project in each.parents or targets & {each, *each.parents} else path for path, each in real.items()}
     named, edited, undone = ({*paths, *(real[path] for path in paths & real.keys())} for paths in (named, edited, undone))
     for path in sorted({*real.values()}):
@@ -53,4 +56,6 @@ def upload_updates(
             inputs.sent.links[link] = text, target
             inputs.sent.add(link)
             updates.append(Update(link.relative_to(project).as_posix(), stat.S_IFLNK, link=(text, os.path.relpath(target, project))))
+    # A call misses these unless it finds their targets.
+    inputs.sent.difference_update([link for link in dangling if link.exists() and links.follow(link) not in inputs.sent])
     return updates, [upload_file_set(connection, contents)] if contents else []

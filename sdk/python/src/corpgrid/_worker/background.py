@@ -6,7 +6,6 @@ idle thread or process will write later, so none may stay, except the idle worke
 
 import atexit
 import concurrent.futures
-import contextlib
 import functools
 import multiprocessing.util
 import subprocess
@@ -34,7 +33,6 @@ _subprocesses: weakref.WeakSet[Any] = weakref.WeakSet()
 _tasks: set[concurrent.futures.Future[Any]] = set()
 """Of executors, until their callbacks have run."""
 _exit_handlers: list[object] = []
-_notes_exit_handlers = False
 _is_allowed = False
 _overdue: str | None = None
 """What the previous call has waited for in vain."""
@@ -70,7 +68,7 @@ def _note_future(future: concurrent.futures.Future[Any]) -> None:
 
 
 def _note_exit_handler(handler: object) -> None:
-    if _notes_exit_handlers and is_own_caller("corpgrid"):
+    if noting_exit_handlers.is_active and is_own_caller("corpgrid"):
         _exit_handlers.append(handler)
 
 
@@ -91,15 +89,19 @@ def watch(is_allowed: bool) -> None:
     _after(atexit, "unregister", _forget_exit_handler)
 
 
-@contextlib.contextmanager
-def noting_exit_handlers() -> Iterator[None]:
+class NotingExitHandlers:
     """Those of the top and of imports do not count, because a forked worker leaves them to the client."""
-    global _notes_exit_handlers
-    _notes_exit_handlers = True
-    try:
-        yield
-    finally:
-        _notes_exit_handlers = False
+
+    is_active = False
+
+    def __enter__(self) -> None:
+        self.is_active = True
+
+    def __exit__(self, *_: object) -> None:
+        self.is_active = False
+
+
+noting_exit_handlers = NotingExitHandlers()
 
 
 def _helper_processes() -> set[int | None]:
@@ -141,7 +143,8 @@ def _runs_at_exit(handler: Any) -> bool:
 def finish() -> None:
     """After a call. It also waits for what the top, an import or the initializer has started, because calls may give that work."""
     global _overdue
-    if _is_allowed:
+    may_run = sys.platform != "linux" or has_started or _tasks or _overdue or threading.active_count() > 1 or has_children()
+    if _is_allowed or not (may_run or _exit_handlers):
         return
     end, pause = time.monotonic() + WAIT_SECONDS, 0.0005
     while work := next(_running(), None):

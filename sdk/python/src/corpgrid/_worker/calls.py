@@ -48,6 +48,7 @@ BATCH_SECONDS = 0.5
 _ERROR_BYTES = 2**20
 _TRACEBACK_CHARACTERS = 50_000
 _STUB_MARK = os.path.abspath(f"{__file__}/../../../{STUB_MARK}")
+_NO_CONTEXT = contextlib.nullcontext()
 
 Ending = tuple[Outcome, bytes | bytearray]
 Call = tuple[Pickled, Pickled, Pickled, Control, Inputs | None]
@@ -154,7 +155,7 @@ class Runner:
             try:
                 with self._folder.loading(), self._settings.loading():
                     initializer, arguments = load_bytes(self._initializer)
-                with background.noting_exit_handlers():
+                with background.noting_exit_handlers:
                     awaited(initializer(*arguments))
                 self._raise_if_caught()
                 self._folder.keep_files()
@@ -172,7 +173,7 @@ class Runner:
                     raise script_state.Outdated
                 mark(item)
                 waits = count_waits() if self._calls else None
-                with self._output.discarded() if call[3].is_quiet else contextlib.nullcontext():
+                with self._output.discarded() if call[3].is_quiet else _NO_CONTEXT:
                     outcome, payload = self._failed_start or self._call(shard, *call)
             except script_state.Outdated:
                 # Where a process cannot be forked, a restart would lose the finished calls.
@@ -183,15 +184,19 @@ class Runner:
             shard.has_history |= item == 0 and self._calls > 0
             self._calls += 1
             script_state.is_new = False
-            if exists_unrecorded(_STUB_MARK):
+            is_active = self._folder.take_activity() or has_waited or self._output.is_holding
+            if is_active and exists_unrecorded(_STUB_MARK):
                 outcome, payload = self._failed_start = Outcome.NEEDS_PACKAGES, b""
             now = time.perf_counter()
             size = len(shard.records) + shard.kept_bytes + len(payload)
             is_last = item + 1 == len(shard.calls) or (not shard.is_whole and (now - begin > BATCH_SECONDS or size > BATCH_BYTES))
-            # Compiled code may have written a file. With many files and short calls, only the last call of a batch looks for it.
-            is_hurried = not (is_last or background.has_started or self._scan_seconds < max(0.002, now - last))
-            scans = is_last or self._folder.needs_scan or (has_waited and not is_hurried)
-            self._finish(shard, ended := _Ended(len(shard.records), outcome, payload, now - last, has_waited), scans, is_hurried)
+            ended = _Ended(len(shard.records), outcome, payload, now - last, has_waited)
+            if is_active or is_last:
+                # Compiled code may have written a file. With many files and short calls, only the last call of a batch looks for it.
+                is_hurried = not (is_last or background.has_started or self._scan_seconds < max(0.002, now - last))
+                self._finish(shard, ended, is_last or self._folder.needs_scan or (has_waited and not is_hurried), is_hurried)
+            else:
+                shard.add(outcome, now - last, payload)
             shard.finished, last = item + 1, time.perf_counter()
             if is_last or (not shard.is_whole and len(shard.records) > BATCH_BYTES):
                 break
@@ -201,7 +206,7 @@ class Runner:
 
     def _finish(self, shard: Shard, call: _Ended, scans: bool, is_hurried: bool) -> None:
         """Records the call, and what it has left. A second time, it adds what a further scan finds."""
-        start = time.perf_counter()
+        start, has_subprocess = time.perf_counter(), background.has_started
         searches = self._folder.searches.take(counts=shard.is_whole)
         printed = self._output.take_held(is_thorough=scans)
         used = max(shard.last_kept_bytes if call.outcome == Outcome.KEPT else len(call.payload), len(shard.records) - call.start)
@@ -225,7 +230,8 @@ class Runner:
         if has_outputs := bool(outputs and outputs[0]):
             call.add(Outcome.FILES, outputs)
         searches = self._folder.take_exclusive() + searches
-        if any(report := ([*map(tuple, searches)], *self._folder.take_changes(), self._folder.take_loss(has_outputs))) or call.has_waited:
+        report = [*map(tuple, searches)], *self._folder.take_changes(), self._folder.take_loss(has_outputs), has_subprocess
+        if call.has_waited or any(report):
             shard.has_report = True
             call.add(Outcome.REPORT, report)
         if printed:
@@ -260,7 +266,7 @@ class Runner:
                     target = self._function(function, files, in_function)
                     args, kwargs = to_worker(load(arguments, files, in_arguments))
                 try:
-                    with deadline(time_limit) if time_limit else contextlib.nullcontext(), background.noting_exit_handlers():
+                    with deadline(time_limit) if time_limit else _NO_CONTEXT, background.noting_exit_handlers:
                         forget_refusals()
                         value = awaited(target(*args, **kwargs))
                         self._raise_if_caught()

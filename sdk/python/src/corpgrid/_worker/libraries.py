@@ -23,7 +23,7 @@ class Library(NamedTuple):
 def _of_context(context: decimal.Context) -> dict[str, Any]:
     """The flags are left out, because every calculation may set them."""
     numbers = {name: getattr(context, name) for name in ("prec", "rounding", "Emin", "Emax", "capitals", "clamp")}
-    return {**numbers, "traps": dict(context.traps)}
+    return {**numbers, "traps": context.traps.copy()}
 
 
 def _assign(target: object, values: dict[str, Any]) -> None:

@@ -107,10 +107,14 @@ class Output:
                 stream.flush()
         self._flush_c_streams(None)
 
+    @property
+    def is_holding(self) -> bool:
+        return self._shared[_ROOM] < 0
+
     def take_held(self, is_thorough: bool) -> list[tuple[int, bytes]]:
         """Unless `is_thorough`, it may leave some for a later call."""
         held: list[tuple[int, bytes]] = []
-        if is_thorough or self._shared[_ROOM] < 0:
+        if is_thorough or self.is_holding:
             self._flush()
             with locked(self._held):
                 self._read_pipes()

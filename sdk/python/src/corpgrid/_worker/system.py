@@ -11,6 +11,9 @@ import time
 from collections.abc import Collection, Iterator
 from typing import IO
 
+if sys.platform == "linux":
+    import resource
+
 STAND_IN_MODE = stat.S_IFREG | stat.S_IWUSR
 TIMEOUT_STATUS = 0x102
 """Windows' STATUS_TIMEOUT, with which a worker ends there when a call exceeds its time limit."""
@@ -20,8 +23,6 @@ def count_waits() -> float:
     """It grows when this process waits, as for a subprocess, or for the sandbox, which examines each use of a path."""
     if sys.platform != "linux":
         return time.perf_counter()
-    import resource
-
     return resource.getrusage(resource.RUSAGE_SELF).ru_nvcsw
 
 

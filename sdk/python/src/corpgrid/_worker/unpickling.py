@@ -79,6 +79,8 @@ def file_path(name: str, files: Mapping[str, str]) -> str:
 
 def _load_stream(files: Mapping[str, str], stream: Stream) -> Any:
     count, parts, buffers = stream
+    if count == len(parts) == 1 and isinstance(parts[0], bytes) and not buffers:
+        return pickle.loads(parts[0])
     data = b"".join([part if isinstance(part, bytes) else _open(part, files) for part in parts])
     unpickler = pickle.Unpickler(io.BytesIO(data), buffers=[_open(part, files) for part in buffers])
     for _ in range(count - 1):

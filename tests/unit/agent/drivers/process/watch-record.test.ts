@@ -91,6 +91,19 @@ for (const kind of KINDS)
       expect(missing).toContain('last');
     });
 
+    it('names the folders of the paths that have no room, or a folder above many of them', async () => {
+      const flat = await watched({ run: perl('-e "data/$_" for 1 .. 2000; -e "last"') });
+      expect(flat.observations).toContainEqual(['incomplete', 'bound', 'summarized']);
+      expect(flat.observations.filter(([kind]) => kind === 'searched')).toEqual([['searched', 'data', '']]);
+      expect(flat.missing).toContain('last');
+      const nested = await watched({
+        run: perl('mkdir "new"; mkdir("new/$_"), -e "new/$_/a", opendir(D, "new/$_"), readdir D for 1 .. 2500'),
+      });
+      expect(nested.observations).toContainEqual(['searched', 'new', 'below']);
+      expect(nested.observations).toContainEqual(['walked', 'new', 'below']);
+      expect(nested.observations).not.toContainEqual(['incomplete', 'bound', '']);
+    });
+
     it('has no secret in its record', async () => {
       const { missing } = await watched({ run: 'test -e key-s3cret//value', process: { secrets: ['s3cret//value'] } });
       expect(missing).toEqual(['key-***']);

@@ -38,6 +38,7 @@ _CHANGES = ("os.remove", "os.rmdir", "os.chmod", "os.rename")
 """Those that remove or change their first argument."""
 _USES = frozenset((*_CHANGES, "os.link", "os.truncate", "os.utime", "os.chown"))
 """Those whose first argument must exist. The sandbox does not record that it is missing."""
+_EVENTS = frozenset(("open", *_NEW_PATHS, *_USES, *CHANGED_PATHS, *background.STARTS))
 
 
 def _must_be_new() -> bool:
@@ -122,7 +123,7 @@ class WorkFolder:
         """Whether a call or the initializer has started one since the last scan."""
         self._has_removed = False
         """Whether Python code has removed or renamed a sent path since the last whole scan."""
-        self._is_updating = self._is_loading = False
+        self._is_updating = self._is_loading = self._is_active = False
         self._originals: Originals | None = None
         self.dropped: dict[str, bool] = {}
         """The payload of `Outcome.DROPPED`."""
@@ -265,11 +266,10 @@ class WorkFolder:
     def update(self, updates: Sequence[Update], files: Mapping[str, str]) -> None:
         """Makes the changes of the client's program. They are neither outputs nor searches of a call."""
         self._is_updating = True
-        for name, mode, size, modified, content, is_in_place, is_undo, link, is_doubt in updates:
-            if (path := self._places.path_of(name)) in self._continued and content is None:
-                continue
-            if is_doubt:
-                self._question(path)
+        # First, because a cache may lose the file that marks it.
+        dropped = [Update(each.name) for each in updates if each.is_doubt and self._question(self._places.path_of(each.name))]
+        for name, mode, size, modified, content, is_in_place, is_undo, link, is_doubt in (*dropped, *updates):
+            if ((path := self._places.path_of(name)) in self._continued and content is None) or is_doubt:
                 continue
             if is_undo and (opened := self._undo(path, files[content] if content else None)):
                 if content is None or opened & self.deletions.refused:
@@ -331,14 +331,13 @@ class WorkFolder:
             self.deletions.digests.pop(self._places.name_of(file), None)
         return opened
 
-    def _question(self, path: str) -> None:
-        """The program may have meant to remove it. A tool makes its cache again, but a call that reads another file raises."""
+    def _question(self, path: str) -> bool:
+        """The program may have meant to remove it. Returns True for a cache, which a tool makes again. Reading another file raises."""
         files = {each for each, _ in scan(path) if not each.endswith(os.sep)}
         if all(map(self._places.is_cache, files)) and not descriptors_of(files):
-            self.update([Update(self._places.leftover_name_of(path) or path)], {})
-            self._is_updating = True
-        else:
-            self.deletions.doubted |= files
+            return True
+        self.deletions.doubted |= files - self._continued.keys()
+        return False
 
     def _keep(self, files: set[str]) -> None:
         """From now on, they count as sent."""
@@ -347,8 +346,9 @@ class WorkFolder:
         self._modes.update({folder: mode_of(folder) for folder in self._folders_of(files) - self._modes.keys()})
 
     def _note_open(self, event: str, args: tuple[Any, ...]) -> None:
-        if self._is_updating:
+        if event not in _EVENTS or self._is_updating:
             return
+        self._is_active = True
         if self._originals and (event != "open" or args[2] & _WRITES) and event in CHANGED_PATHS:
             with self._updating(), contextlib.suppress(OSError):
                 self._originals.note(event, args)
@@ -413,6 +413,11 @@ class WorkFolder:
     def _note_read(self, path: str) -> None:
         if path in self.deletions.doubted and path not in self.deletions.targets:
             self._doubt = path
+
+    def take_activity(self) -> bool:
+        """Whether a call may have anything to report. Most short ones use no path."""
+        is_active, self._is_active = self._is_active, False
+        return bool(is_active or self.patterns or self.searches.pending or self.deletions.refused)
 
     @property
     def needs_scan(self) -> bool:

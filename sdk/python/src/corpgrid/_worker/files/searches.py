@@ -39,7 +39,7 @@ class Searches:
     def __init__(self, places: Places, stand_ins: Mapping[str, Version]) -> None:
         self._places = places
         self._stand_ins = stand_ins
-        self._searches: dict[str, tuple[bool, bool] | None] = {}
+        self.pending: dict[str, tuple[bool, bool] | None] = {}
         """By pattern, with the last fields of its `Search`."""
         self.checked: set[str] = set()
         """The paths that the program has looked for without writing to them, and has not found."""
@@ -48,25 +48,25 @@ class Searches:
         sys.meta_path.append(types.SimpleNamespace(find_spec=self._note_import))
 
     def note_path(self, path: str) -> None:
-        self._searches[glob.escape(self._places.name_of(path))] = None
+        self.pending[glob.escape(self._places.name_of(path))] = None
 
     def note_missing(self, given: str, is_check: bool = True) -> None:
         """Libraries look for many settings in the home, so only the program's own look-ups count there."""
         if not (path := os.path.abspath(given)).startswith(self._places.own):
             is_setting = self._places.is_private(path) and is_own_caller(*STANDARD)
             name = f"~{path.removeprefix(self._places.home or '')}" if is_setting else self._places.name_of(given)
-            self._searches[glob.escape(name)] = None
+            self.pending[glob.escape(name)] = None
             self.checked.update([path] if is_check else [])
 
     def _note_import(self, name: str, folders: Sequence[str] | None = None, _: object = None) -> None:
         """No finder has the module. The project may have it, if the program has computed its name."""
         for folder in (folders or sys.path) if is_own_caller("importlib", "_frozen_importlib") else ():
             if type(folder) is str and (path := os.path.abspath(f"{folder}/{name.rpartition('.')[2]}")).startswith(self._places.cwd):
-                self._searches.update(dict.fromkeys(glob.escape(self._places.name_of(path)) + end for end in (".py", "/*.py")))
+                self.pending.update(dict.fromkeys(glob.escape(self._places.name_of(path)) + end for end in (".py", "/*.py")))
 
     def take(self, counts: bool) -> list[Search]:
         """Call it before the outputs are removed. A folder that the call has made was not missed."""
-        searches, self._searches = [Search(pattern, None, *kind or ()) for pattern, kind in self._searches.items()], {}
+        searches, self.pending = [Search(pattern, None, *kind or ()) for pattern, kind in self.pending.items()], {}
 
         def counted(search: Search, pattern: str) -> Search:
             found = [*found_by(pattern, search.has_hidden)]
@@ -80,7 +80,7 @@ class Searches:
             if not (pattern := os.fsdecode(pattern_of(*args, **kwargs))).startswith(self._places.own):
                 kind = is_own, is_own and (has_hidden or bool(kwargs.get("include_hidden")))
                 name = self._places.name_of(pattern)
-                self._searches[name] = max(kind, self._searches.get(name) or kind)
+                self.pending[name] = max(kind, self.pending.get(name) or kind)
 
     def _watch_searches(self) -> None:
         """A search in a folder that was not sent raises nothing. Those of libraries count only if they find nothing."""
@@ -173,6 +173,7 @@ class Searches:
         watch(os, "access")
         for each in supporting:
             each.add(os.access)
-        for owner, names in ((os.path, ("exists", "isfile", "isdir")), (pathlib.Path, ("exists", "is_file", "is_dir"))):
-            for name in names:
-                watch(owner, name)
+        for name in ("exists", "isfile", "isdir", "lexists", "islink"):
+            watch(os.path, name)
+        for name in ("exists", "is_file", "is_dir", "is_symlink"):
+            watch(pathlib.Path, name)
