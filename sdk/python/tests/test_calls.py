@@ -235,7 +235,9 @@ def test_printed_text_keeps_colours_but_cannot_command_the_terminal() -> None:
 
 
 def test_pickle_results_demands_trusted_devices_whatever_the_job_says() -> None:
-    options = Options(pickle_results=True, job={"constraints": {"trusted": False, "owner": "any"}})
+    with pytest.raises(ValueError, match="remove the field 'trusted'"):
+        Options(pickle_results=True, job={"constraints": {"trusted": False}}).spec({"run": [], "bundles": []}, [])
+    options = Options(pickle_results=True, job={"constraints": {"owner": "any"}})
     assert options.spec({"run": [], "bundles": []}, [])["constraints"] == {"trusted": True, "owner": "any"}
 
 

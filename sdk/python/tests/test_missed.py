@@ -1,5 +1,6 @@
 """What the client makes of a record, which may be forged."""
 
+import math
 import os
 import tempfile
 import time
@@ -130,12 +131,14 @@ def test_the_texts_of_a_record_are_escaped(tmp_path: Path, capsys: pytest.Captur
         assert line.isprintable()
 
 
-def verdict(project: Project, *observations: tuple[str, str, str], is_watched: bool = True, has_subprocess: bool = True) -> Any:
+def verdict(
+    project: Project, *observations: tuple[str, str, str], is_watched: bool = True, has_subprocess: bool = True, since: float = math.inf
+) -> Any:
     records = [{"shard": 0, "device": "desk", "failed": False, "observations": observations}] * is_watched
     answers = {"/records?from=0": records, "/record": {"unwatched": int(not is_watched)}}
     missed = MissedFiles(answers.__getitem__, project.inputs.origin, Options(cwd=project.folder), project.add)
     call = Record(Outcome.VALUE, 0, b"", report=bytes(encode(([], [], {}, [], [], False, has_subprocess), 100)))
-    return missed.check({"shard": 0, "device": "desk"}, [call], time.time())[0]
+    return missed.check({"shard": 0, "device": "desk"}, [call], time.time(), since)[0]
 
 
 @pytest.mark.parametrize(
@@ -163,6 +166,7 @@ def test_a_record_raises_only_if_it_may_lack_a_miss(tmp_path: Path) -> None:
     project = Project(tmp_path, "data/a.txt")
     summaries = [("searched", "corpgrid.files/project/new", "below"), ("searched", "~/.of-worker", "")]
     assert verdict(project, ("incomplete", "bound", "summarized"), *summaries) is None
+    assert verdict(project, ("searched", "corpgrid.files/project/data", ""), since=1) is None
     assert verdict(project, is_watched=False, has_subprocess=False) is None
     assert "watch=False" in verdict(project, ("incomplete", "bound", "")).fix
 

@@ -530,7 +530,7 @@ class Dispatcher:
             if self._earlier and self._earlier.is_complete:
                 records = [record._replace(has_history=False) for record in records]
             endings = [self._ending(record, device, kept) for record in records]
-            misses = job.missed.check(result, records, batch[0].sent_at) if records else []
+            misses = job.missed.check(result, records, batch[0].sent_at, max(call.submitted_at for call in batch)) if records else []
             if job.missed.caches and self._session is not None:
                 self._session.watch_caches(job.missed.caches)
             if job.missed.leftovers and self._session is not None:

@@ -105,8 +105,10 @@ class MissedFiles:
         """The records that were read so far may lack the shards of these."""
         self._records = None
 
-    def check(self, result: Mapping[str, Any], records: Sequence[Record], sent_at: float) -> list[GridError | None]:
-        """For each call of a shard: `REPEAT`, the error that replaces its result, or None."""
+    def check(
+        self, result: Mapping[str, Any], records: Sequence[Record], sent_at: float, since: float = math.inf
+    ) -> list[GridError | None]:
+        """For each call of a shard: `REPEAT`, the error that replaces its result, or None. `since` is when the last was submitted."""
         device = result.get("device")
         self.caches.clear()
         self.leftovers.clear()
@@ -126,6 +128,8 @@ class MissedFiles:
         recorded = self._recorded(result, sent_at, any(report.has_subprocess for report in reports))
         own = [[miss for miss in misses if not _has_stand_in(miss.path, discarded)] for misses in searched]
         reported = {miss.path for misses in own for miss in misses}
+        # In a pool, a call cannot rely on the outputs of concurrent ones either.
+        recorded = [miss for miss in recorded if miss.how != "possible" or not miss.path.is_file() or _is_older(miss.path, since)]
         shared = [miss for miss in recorded if miss.path not in reported]
         has_lacked_python = any(miss.path == Path(sys.executable) for miss in shared)
         verdicts = []
