@@ -16,7 +16,7 @@ from test_worker_files import append, run, write
 from test_worker_state import run as run_script
 
 import corpgrid
-from corpgrid._files.former_versions import KEPT_RUNS, former_versions_of
+from corpgrid._files.former_versions import former_versions_of
 from corpgrid._worker.patterns import REPLACED_FOLDER
 
 pytestmark = pytest.mark.timeout(120)
@@ -292,15 +292,14 @@ def test_a_link_to_nothing_is_a_link_on_the_worker(workers: int, files: str | No
             assert executor.submit(look).result() == look()
 
 
-def test_only_the_replaced_outputs_of_earlier_runs_are_pruned() -> None:
+def test_later_runs_do_not_delete_the_kept_version_of_a_renamed_file() -> None:
     write({"mine": "by hand"})
-    run(write, {"deleted": "result"})
-    for number in range(KEPT_RUNS + 3):
+    run(lambda: os.rename("mine", "result"), files=["mine"], outputs=["mine", "result"])
+    for number in range(7):
         former_versions_of.cache_clear()
-        with corpgrid.Executor(1, outputs=["mine", "deleted", "result"]) as executor:
-            executor.submit(os.system, f"echo 1 > left; rm -f deleted; printf new > mine; printf {number} > result").result()
-    kept = sorted(path.read_text() for path in Path(REPLACED_FOLDER).glob("*/*"))
-    assert kept == [*map(str, range(2, KEPT_RUNS + 2)), "by hand", "result"]
+        with corpgrid.Executor(1, outputs=["result"]) as executor:
+            executor.submit(os.system, f"echo 1 > left; printf {number} > result").result()
+    assert "by hand" in [path.read_text() for path in Path(REPLACED_FOLDER).glob("*/result")]
 
 
 def test_a_call_that_raises_does_not_lose_its_files_with_only_a_note() -> None:

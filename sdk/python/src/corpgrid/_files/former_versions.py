@@ -17,22 +17,18 @@ from .._worker.patterns import REPLACED_FOLDER
 from .._worker.scan import digest_of
 from .._worker.system import descriptors_of
 
-KEPT_RUNS = 5
-"""The runs whose replaced outputs stay. The files of the user, and deleted ones, stay for ever."""
-_OUTPUTS = "python-outputs-"
-
 
 class FormerVersions:
     def __init__(self, project: Path) -> None:
         self._project = project
-        self._run = f"{time.strftime('%Y%m%d-%H%M%S')}-{uuid.uuid4().hex[:6]}"
+        self._run = f"python-{time.strftime('%Y%m%d-%H%M%S')}-{uuid.uuid4().hex[:6]}"
         self.are_needed = False
         """Whether any worker of this program may hold a written file that does not arrive."""
         self._successors: dict[Path, bytes] = {}
         """For each path with a kept version, the hash of what calls have put there since. That is not kept again."""
 
-    def keep(self, path: Path, data: bytes, is_output: bool = False) -> None:
-        """Before a path of the project gets this content, or loses its own. It `is_output` if a call returned it and nobody edited it."""
+    def keep(self, path: Path, data: bytes) -> None:
+        """Before a path of the project gets this content, or loses its own."""
         if not self.are_needed:
             return
         size = path.stat().st_size if path.is_file() else 0
@@ -41,27 +37,17 @@ class FormerVersions:
         if not is_of_calls:
             if not size or (size <= len(data) and data.startswith(path.read_bytes())):
                 return
-            run = (_OUTPUTS if is_output else "python-") + self._run
-            is_first = is_output and not (self._project / REPLACED_FOLDER / run).exists()
-            self._store(path.resolve(), self._free_place(run, path.relative_to(self._project)))
-            if is_first:
-                self._prune()
+            self._store(path.resolve(), self._free_place(path.relative_to(self._project)))
         self._successors[path] = hashlib.sha256(data).digest()
 
-    def _prune(self) -> None:
-        others = [each for each in (self._project / REPLACED_FOLDER).glob(f"{_OUTPUTS}*") if self._run not in each.name]
-        with contextlib.suppress(OSError):  # Another program may be removing them too.
-            for folder in sorted(others, key=lambda each: each.stat().st_mtime_ns)[: 1 - KEPT_RUNS]:
-                shutil.rmtree(folder)
-
-    def _free_place(self, run: str, name: Path) -> Path:
+    def _free_place(self, name: Path) -> Path:
         top = self._project / REPLACED_FOLDER
         with contextlib.suppress(FileExistsError):
             top.mkdir(mode=0o700)  # The files may come from private folders.
             (top / ".gitignore").write_text("*\n")
         if top.is_symlink() or not top.is_dir():
             raise OSError(f"{REPLACED_FOLDER} must be a folder, and no link")
-        places = (top / f"{run}{f'.{number}' if number else ''}" / name for number in itertools.count())
+        places = (top / f"{self._run}{f'.{number}' if number else ''}" / name for number in itertools.count())
         return next(place for place in places if not (place.exists() or any(map(Path.is_file, place.parents))))
 
     def _store(self, file: Path, place: Path) -> None:

@@ -308,7 +308,7 @@ class Outputs:
             with open(descriptor, "wb", closefd=False) as file:
                 file.write(data)
             return
-        self._former.keep(path, data, is_output=is_returned)
+        self._former.keep(path, data)
         temporary = target.with_name(f".corpgrid-{uuid.uuid4().hex}") if descriptor is None else target
         try:
             temporary.touch(0o600 if mode else 0o666)
