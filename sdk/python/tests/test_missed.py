@@ -125,7 +125,7 @@ def test_the_texts_of_a_record_are_escaped(tmp_path: Path, capsys: pytest.Captur
     missed = MissedFiles(Mock(), project.inputs.origin, Options())
     missed.delivered(PermissionError())
     missed.finish({"observations": observations, "unwatched": 1, "watchSeconds": 0.5, "seconds": 1})
-    expected = ["ptrace", "/opt/x"]
+    expected = ["ptrace", "/opt/x", "not checked"]
     for line, part in zip(capsys.readouterr().err.splitlines(), expected, strict=True):
         assert part in line
         assert line.isprintable()
@@ -147,19 +147,28 @@ def verdict(
         ("searched", "corpgrid.files/project/data", ""),
         ("walked", "corpgrid.files/project/data", ""),
         ("searched", "corpgrid.files/project", "below"),
-        ("incomplete", "hidden", ""),
-        None,
     ],
     ids=str,
 )
-def test_a_gap_in_a_record_does_not_hide_a_miss(tmp_path: Path, gap: tuple[str, str, str] | None) -> None:
+def test_a_gap_in_a_record_does_not_hide_a_miss(tmp_path: Path, gap: tuple[str, str, str]) -> None:
     project = Project(tmp_path, "data/a.txt", "__pycache__/m.pyc")
-    observations = [("incomplete", "bound", "summarized"), gap] if gap else []
-    assert "may have missed data" in verdict(project, *observations, is_watched=bool(gap)).message
+    observations = [("incomplete", "bound", "summarized"), gap]
+    assert "may have missed data" in verdict(project, *observations).message
     project.add = lambda misses: project.inputs.add(misses, lambda _: False)
-    assert verdict(project, *observations, is_watched=bool(gap)) is REPEAT
+    assert verdict(project, *observations) is REPEAT
     project.inputs.place({})
-    assert verdict(project, *observations, is_watched=bool(gap)) is None
+    assert verdict(project, *observations) is None
+
+
+@pytest.mark.parametrize("observations", [[], [("incomplete", "hidden", "")]], ids=str)
+def test_an_unwatched_subprocess_gets_the_project_and_does_not_raise(tmp_path: Path, observations: list[tuple[str, str, str]]) -> None:
+    project = Project(tmp_path, "data/a.txt", ".env")
+    assert verdict(project, *observations, is_watched=bool(observations)) is None
+    project.add = lambda misses: project.inputs.add(misses, lambda _: False)
+    assert verdict(project, *observations, is_watched=bool(observations)) is REPEAT
+    project.inputs.place({})
+    (project.folder / ".later").touch()
+    assert verdict(project, *observations, is_watched=bool(observations)) is None
 
 
 def test_a_record_raises_only_if_it_may_lack_a_miss(tmp_path: Path) -> None:

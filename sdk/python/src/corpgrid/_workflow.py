@@ -32,7 +32,7 @@ from ._file_set import upload_file_set, upload_times
 from ._files.inputs import MAX_STAND_IN_BYTES
 from ._files.outputs import LOADED
 from ._files.project import Listing, Versions, is_within, mentioned, smallest, version_of
-from ._files.record import UNWATCHED, MissFinder, Origin, named, notes_on
+from ._files.record import MissFinder, Origin, named, notes_on
 from ._files.returned import ReturnedFiles
 from ._open_job import OpenJob
 from ._options import merged
@@ -80,8 +80,6 @@ class _Running:
     command: Command
     sent_at: float
     listing: Listing
-    absent: set[Path]
-    """The files of which the worker has only the name."""
     said: str = ""
 
 
@@ -187,8 +185,7 @@ class Workflow:
         bundles = [*environment["bundles"], *files, {"object": upload_file_set(self._connection, {ORDER: pickle.dumps(order)})}]
         spec["fileTimes"] = upload_times(self._connection, versions)
         job = OpenJob(self._connection, lambda _: None)
-        absent = {Path(file) for file in (*self._listing.files, *self._listing.withheld) if self._place(file) in order["absent"]}
-        self._running[job.id] = _Running(job, names, time.monotonic(), command, time.time(), self._listing, absent)
+        self._running[job.id] = _Running(job, names, time.monotonic(), command, time.time(), self._listing)
         run = ["python", "-m", "corpgrid._worker.command"]
         job.submit(merged(spec, {**environment, "run": run, "bundles": bundles, "outputs": [ARCHIVE]}))
         return job.id
@@ -240,14 +237,14 @@ class Workflow:
         fix = "Declare each as an input, unless it holds secrets, or add `localrule: True`."
         if missed:
             return f"{running.command.title} looked for {named(missed)}, which its worker lacked. {fix}"
-        gaps = [each for each in record["observations"] if each["kind"] != "walked"] + [UNWATCHED] * bool(record["unwatched"])
+        gaps = [each for each in record["observations"] if each["kind"] != "walked" and each["subject"] != "hidden"]
         sent = {*map(Path, (*running.listing.files, *running.listing.folders))}
-        misses = MissFinder(origin._replace(sent=sent, stand_ins=running.absent)).possible_misses(gaps)
-        unsent = [path for path, *_ in misses if str(path) in running.listing.withheld or path in running.absent or path == self.root]
+        misses = MissFinder(origin._replace(sent=sent)).possible_misses(gaps)
+        # The worker has a stand-in for each file, so only other entries can be missing.
+        unsent = [path for path, *_ in misses if (str(path) in running.listing.withheld and not path.is_file()) or path == self.root]
         declared = products | {*map(os.path.abspath, running.command.inputs)}
         if possible := [os.path.relpath(path) for path in unsent if not is_within(str(path), declared)]:
-            cause = "it used too many paths, or could not be watched"
-            return f"{running.command.title} may have missed {named(possible)}: {cause}. Add `localrule: True`."
+            return f"{running.command.title} may have missed {named(possible)}: it used too many paths. Add `localrule: True`."
         return None
 
     def _receive(self, route: str, running: _Running, takes_others: bool) -> None:

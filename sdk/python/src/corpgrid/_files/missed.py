@@ -34,6 +34,7 @@ from .unsent import Unsent
 _MAX_ADVISED = 8
 _MAX_MATCHES = 1_000_000
 _RECORDS_PER_PAGE = 100
+_UNCERTAIN = ("unsure", "possible")
 _STAYS = "The only worker cannot get them now, because its earlier calls cannot be repeated."
 
 REPEAT = GridError("REPEAT", "The call has missed a file that the next job has.")
@@ -129,7 +130,7 @@ class MissedFiles:
         own = [[miss for miss in misses if not _has_stand_in(miss.path, discarded)] for misses in searched]
         reported = {miss.path for misses in own for miss in misses}
         # In a pool, a call cannot rely on the outputs of concurrent ones either.
-        recorded = [miss for miss in recorded if miss.how != "possible" or not miss.path.is_file() or _is_older(miss.path, since)]
+        recorded = [miss for miss in recorded if miss.how not in _UNCERTAIN or not miss.path.is_file() or _is_older(miss.path, since)]
         shared = [miss for miss in recorded if miss.path not in reported]
         has_lacked_python = any(miss.path == Path(sys.executable) for miss in shared)
         verdicts = []
@@ -268,10 +269,10 @@ class MissedFiles:
             if (moved and added) or any(each.path in added and not (each.path in origin.sent and origin.translates) for each in misses):
                 return REPEAT
         # If a call has created a file that this machine has, its delivery decides.
-        if certain := [miss for miss in misses if miss.how not in ("created", "unsure", "possible")]:
+        if certain := [miss for miss in misses if miss.how not in ("created", *_UNCERTAIN)]:
             return self._error_for(certain, f" {_STAYS} {ONE_WORKER_FIX}" if stays and self._add else "")
         if possible := [os.path.relpath(miss.path, cwd) for miss in misses if miss.how == "possible"]:
-            message = f"A call may have missed {named(possible)}: it used too many paths, or a subprocess could not be watched."
+            message = f"A call may have missed {named(possible)}: it used too many paths to check them all."
             fix = "Name what subprocesses and compiled libraries read in Executor(files=[...]), and add watch=False."
             return NotReproducibleError("NOT_SENT", message, path="watch", fix=fix)
         if self.lacks_unsent and (failed := [each.pattern for each in report.searches if each.matches == 0]):

@@ -44,8 +44,8 @@ class Miss(NamedTuple):
     path: Path
     how: Literal["relative", "absolute", "home", "system", "created", "companion", "listed", "unsure", "possible"]
     """By which path the program looked for it, that it then created it, or that it listed its folder. A companion has the stem of a file
-    that the program had. `unsure` is for the source files and hidden entries of a listed folder, which few listings are about.
-    A miss is `possible` if the record has a gap."""
+    that the program had. `unsure` is for the source files and hidden entries of a listed folder, which few listings are about,
+    and for the project of an unwatched process. A miss is `possible` if the record had no room for the paths in its folder."""
     is_private: bool
     is_listed: bool = False
     """Its name may be all that the program needs."""
@@ -99,9 +99,8 @@ class MissFinder:
                 entries = self._candidates("*" if subject == "." else f"{subject.rstrip('/')}/*")
                 folders = {each.path.parent for each in entries if each.how != "system" and self._disk.find(each.path.parent)}
                 paths = (path for folder in folders for path in self._unsent_in(folder, bool(detail), uses_git))
-            elif (kind, subject) == ("incomplete", "hidden"):  # It does not even show the use of a stand-in.
-                unread = (path for path in self._origin.stand_ins if path.name[0] != "." and not self._disk.is_private(path))
-                paths = [*self._unsent_in(project, True, uses_git), *unread]
+            elif (kind, subject) == ("incomplete", "hidden"):
+                yield from (Miss(path, "unsure", False) for path in self._unsent_in(project, True, uses_git))
             elif (kind, subject, detail) == ("incomplete", "bound", ""):
                 paths = [project]
             yield from (Miss(path, "possible", self._disk.is_private(path), True) for path in paths)
@@ -195,3 +194,5 @@ def notes_on(record: Mapping[str, Any], has_failed: bool) -> Iterator[str]:
     if denied := subjects("denied", has_failed):
         fix = "`corpgrid doctor` on its machine says how to get the full sandbox"
         yield f'before a failure, the sandbox grade "own" refused to write {named(denied)}. {fix}'
+    if record["unwatched"] or "hidden" in subjects("incomplete", True):
+        yield "not checked: a worker or its subprocess could not be watched for missing files. `corpgrid doctor` on its machine says why"
