@@ -1,10 +1,12 @@
 """The program and its workers agree on their files, as they do in a pool, or the call raises."""
 
+import ctypes
 import os
 import shutil
 import sqlite3
 import subprocess
 import sys
+import threading
 import uuid
 from collections.abc import Callable, Iterator
 from pathlib import Path
@@ -131,6 +133,70 @@ def test_a_cache_is_cleared_by_a_command_that_does_not_name_it(workers: int, rec
             assert executor.submit(draw).result() == before
             subprocess.run(["sh", "clean.sh"], check=True)
             assert executor.submit(draw).result() != before
+
+
+@pytest.mark.parametrize("workers", [1, 2])
+def test_a_local_cache_that_is_cleared_unseen_gives_no_stale_result(tmp_path: Path, workers: int) -> None:
+    home = "~/" if workers == 1 else ""  # Only a sandbox gives a new worker a new home.
+    script = f"""
+        import ctypes
+        from concurrent.futures import ProcessPoolExecutor
+        from multiprocessing import get_context
+        def draw(folder):
+            (file := pathlib.Path(folder, "value").expanduser()).parent.mkdir(parents=True, exist_ok=True)
+            if not os.access(file, os.F_OK):
+                file.with_name("CACHEDIR.TAG").touch()
+                file.write_text(os.urandom(8).hex())
+            return file.read_text()
+        def check(pool, folder, command):
+            (local := pathlib.Path(folder).expanduser()).mkdir(parents=True, exist_ok=True)
+            (local / "CACHEDIR.TAG").touch(), (local / "other").touch()
+            before = {{pool.submit(draw, folder).result() for _ in range(2)}}
+            ctypes.CDLL(None).system(command.format(folder).encode())
+            return pool.submit(draw, folder).result() not in before
+        if __name__ == "__main__":
+            os.environ["HOME"] = {str(tmp_path / "home")!r}
+            pools = [ProcessPoolExecutor({workers}, get_context(how)) for how in ("fork", "spawn")]
+            for number, pool in enumerate([*pools, grid({workers}, env={{"HOME": {str(tmp_path / "sandbox")!r}}})]):
+                with pool:
+                    folder = f"{home}.cache/tool{{number}}"
+                    print(*(check(pool, folder, command) for command in ("true", "rm -r {{}}", "rm {{}}/[ov]*")))
+    """
+    assert run_script(tmp_path / "project", script) == ["False True True"] * 3
+
+
+def test_the_folders_for_a_command_neither_return_nor_stay(tmp_path: Path) -> None:
+    script = """
+        import shutil
+        def fill():
+            for name in ("cleared", "node_modules/a"):
+                os.makedirs(name)
+                pathlib.Path(name, "CACHEDIR.TAG").touch()
+        with grid() as pool:
+            pool.submit(fill).result()
+            shutil.rmtree("cleared", ignore_errors=True)
+            os.system("true")
+            print(os.access("cleared", os.F_OK), os.access("node_modules/a", os.F_OK))
+            os.rmdir("node_modules/a")
+        os.system("true")
+        print(os.access("node_modules/a", os.F_OK))
+    """
+    assert run_script(tmp_path / "project", script) == ["False True", "False"]
+    assert not os.path.exists("node_modules")
+
+
+def test_files_of_compiled_code_and_threads_arrive_from_the_middle_of_a_batch() -> None:
+    def work(number: int) -> None:
+        if number % 100 == 30:
+            sqlite3.connect(f"{number}.db").executescript("pragma synchronous=off; create table t (n)").connection.close()
+        elif number % 100 == 50:
+            os.close(ctypes.CDLL(None).creat(f"{number}.c".encode(), 0o644))
+        elif number % 100 == 70:
+            threading.Thread(target=Path(f"{number}.thread").touch).start()
+
+    with corpgrid.Executor(2) as executor:
+        list(executor.map(work, range(1000)))
+    assert len(os.listdir()) == 30
 
 
 def test_a_file_that_outputs_leaves_out_is_not_read_after_the_program_may_have_removed_it() -> None:

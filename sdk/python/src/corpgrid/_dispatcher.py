@@ -438,6 +438,7 @@ class Dispatcher:
         if job is not None:
             self._close_job(job)
         assert self._session is not None
+        self._session.leftovers.clear()
         self._session.connection.close()
 
     def _receive(self, job: OpenJob) -> None:

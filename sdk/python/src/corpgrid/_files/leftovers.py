@@ -1,12 +1,15 @@
 """Notices when the program removes, lists or looks for files that only workers have, such as caches.
 
-In a pool the program would have found them, and may have removed them. Python reports most such uses as audit events.
+In a pool the program would have found them, and may have removed them. Each submission compares their local folders with the last state,
+whoever has changed them. The use of a path that does not exist here leaves no trace, so audit events report that.
 """
 
+import atexit
 import contextlib
 import fnmatch
 import functools
 import genericpath
+import itertools
 import os
 import re
 import sys
@@ -19,6 +22,8 @@ from pathlib import Path
 from typing import Any, NamedTuple
 
 from .._worker.messages import HOME_START, TEMPORARY_START
+from .._worker.patterns import is_cache
+from .local_disk import LocalDisk
 from .project import InodeVersion, current_version
 
 _REMOVALS = {"os.remove": 1, "os.rename": 2, "shutil.rmtree": 1}
@@ -32,6 +37,8 @@ _MISS = "corpgrid.miss"
 _EVENTS = frozenset((*_REMOVALS, *_LISTINGS, *_STARTS, "os.rmdir", "glob.glob", _MISS))
 _watchers: "weakref.WeakSet[Leftovers]" = weakref.WeakSet()
 _lock = threading.RLock()
+_made: dict[Path, InodeVersion | None] = {}
+"""The folders that were created for commands."""
 
 
 class _Leftover(NamedTuple):
@@ -41,16 +48,23 @@ class _Leftover(NamedTuple):
     """The folder for which `start` stands."""
 
 
+class _Folder(NamedTuple):
+    version: InodeVersion | None
+    modified: int
+    names: set[str]
+
+
 class Leftovers:
     def __init__(self, project: Path) -> None:
         self._project = project
+        self._disk = LocalDisk(project)
         self._files: dict[Path, _Leftover] = {}
         self._below: dict[Path, set[Path]] = {}
         """The files at or below each path."""
         self._touched: dict[Path, bool] = {}
         """With whether the program has surely removed it."""
-        self._probes: dict[Path, InodeVersion | None] = {}
-        """The local folders of the files, since the program has started a command."""
+        self._folders: dict[Path, _Folder] = {}
+        """The existing local folders of the files, as they last were."""
         self._unlisted: set[Path] = set()
         """Those of them whose access time was set to zero."""
 
@@ -65,33 +79,61 @@ class Leftovers:
                     self._files[file] = _Leftover(start, root)
                     for path in (file, *file.parents):
                         self._below.setdefault(path, set()).add(file)
+                    self._discover(folder for folder in file.parents if folder.is_relative_to(root))
             if self._files:
                 _watchers.add(self)
                 _install()
 
+    def _discover(self, paths: Iterable[Path]) -> None:
+        for path in paths:
+            if path in self._below and path not in self._folders and self._disk.find(path):
+                self._observe(path)
+
+    def _observe(self, folder: Path) -> None:
+        with contextlib.suppress(OSError):
+            self._folders[folder] = state = _Folder(current_version(folder), folder.stat().st_mtime_ns, {*os.listdir(folder)})
+            self._discover(folder / name for name in state.names)
+
     def expect_command(self) -> None:
         """A command such as `make clean` need not name the files, so it gets their folders to remove or to list, as with a pool."""
-        self._check_probes()
-        files = [file for file, (start, _) in self._files.items() if not start]
+        self._compare_folders()
+        removed = {file for path, is_removed in self._touched.items() if is_removed for file in self._below.get(path, ())}
+        files = [file for file, (start, _) in self._files.items() if not start and file not in removed]
         self.touch([file for file in files if file.parent == self._project], is_removed=False)
         folders = {folder for file in files for folder in file.parents if self._project in folder.parents}
-        for folder in sorted(folders, key=lambda each: len(each.parts))[:_MAX_PROBES]:
+        probes = sorted(folders, key=lambda each: len(each.parts))[:_MAX_PROBES]
+        for folder in probes:
             with contextlib.suppress(OSError):
-                if (folder.parent == self._project or folder.parent in self._probes) and not os.path.islink(folder):
-                    folder.mkdir(exist_ok=True)
-                    self._probes[folder] = current_version(folder)
-                    os.utime(folder, ns=(0, folder.stat().st_mtime_ns))
-                    self._unlisted.add(folder)
+                if folder.parent.resolve() == self._project.resolve() / folder.parent.relative_to(self._project):
+                    folder.mkdir()
+                    _made[folder] = current_version(folder)
+        for folder in itertools.filterfalse(os.path.islink, probes):
+            self._observe(folder)
+            with contextlib.suppress(OSError):
+                os.utime(folder, ns=(0, folder.stat().st_mtime_ns))
+                self._unlisted.add(folder)
 
-    def _check_probes(self) -> None:
-        for folder, version in [*self._probes.items()]:
+    def _compare_folders(self) -> None:
+        for folder, (version, modified, names) in [*self._folders.items()]:
             with contextlib.suppress(OSError):
                 if current_version(folder) != version:
-                    del self._probes[folder]
+                    del self._folders[folder]
                     self.touch([folder], is_removed=True)
-                elif folder in self._unlisted and folder.stat().st_atime_ns:
+                    self._discover([folder])
+                    continue
+                status = folder.stat()
+                if folder in self._unlisted and status.st_atime_ns:
                     self.touch([folder], is_removed=False)
+                if status.st_mtime_ns != modified:
+                    self._observe(folder)
+                    lost = [folder / name for name in names - self._folders[folder].names]
+                    self.touch(lost, is_removed=True)
+                    if lost and not self._is_root(folder) and ("CACHEDIR.TAG" in names or self._may_be_cache(folder)):
+                        self.touch([folder], is_removed=False)
         self._unlisted.clear()
+
+    def _may_be_cache(self, folder: Path) -> bool:
+        return self._project not in folder.parents or is_cache(str(self._project), folder.relative_to(self._project).as_posix())
 
     def concerned(self, event: str, args: tuple[Any, ...]) -> list[Path]:
         if event in _STARTS and event not in _COMMANDS:
@@ -127,7 +169,7 @@ class Leftovers:
         """The names on the workers of the outermost paths that the program lacks, each with whether it has surely removed it."""
         found: dict[str, bool] = {}
         with _lock:
-            self._check_probes()
+            self._compare_folders()
             touched, self._touched = self._touched, {}
             for path, is_removed in sorted(touched.items(), key=lambda item: not item[1]):
                 for file in [*self._below.get(path, ())]:
@@ -145,13 +187,14 @@ class Leftovers:
             self._below[path].discard(file)
             if not self._below[path]:
                 del self._below[path]
+                self._folders.pop(path, None)
 
     def clear(self) -> None:
-        """When the workers are replaced."""
+        """When the workers are replaced, or have ended."""
         with _lock:
             self._files.clear()
             self._below.clear()
-            self._probes.clear()
+            self._folders.clear()
 
 
 def _is_of_program(event: str) -> bool:
@@ -161,6 +204,8 @@ def _is_of_program(event: str) -> bool:
         module = str(frame.f_globals.get("__name__"))
         package = module.partition(".")[0]
         if package in ("importlib", "_frozen_importlib_external") or (package == "glob" and event != "glob.glob" and _is_glob(frame)):
+            return False
+        if frame.f_code is Leftovers._observe.__code__:
             return False
         if module != __name__ and package not in sys.stdlib_module_names:
             return package != "corpgrid"
@@ -203,6 +248,15 @@ class _WatchedOs:
         return getattr(os, name)
 
 
+@atexit.register
+def _remove_empty_folders() -> None:
+    """A tool could take one for a complete cache. Until the exit, the program may rely on it."""
+    for folder, version in sorted(_made.items(), reverse=True):
+        with contextlib.suppress(OSError):
+            if current_version(folder) == version:
+                folder.rmdir()
+
+
 @functools.cache
 def _install() -> None:
     """A check for existence has no audit event."""
@@ -210,4 +264,4 @@ def _install() -> None:
     vars(genericpath)["os"] = _WatchedOs()
     Path.stat = _noting_misses(Path.stat)  # type: ignore[method-assign]
     if hasattr(os, "register_at_fork"):
-        os.register_at_fork(after_in_child=lambda: globals().update(_lock=threading.RLock()))
+        os.register_at_fork(after_in_child=lambda: globals().update(_lock=threading.RLock(), _made={}))
