@@ -165,26 +165,6 @@ def test_a_local_cache_that_is_cleared_unseen_gives_no_stale_result(tmp_path: Pa
     assert run_script(tmp_path / "project", script) == ["False True True"] * 3
 
 
-def test_the_folders_for_a_command_neither_return_nor_stay(tmp_path: Path) -> None:
-    script = """
-        import shutil
-        def fill():
-            for name in ("cleared", "node_modules/a"):
-                os.makedirs(name)
-                pathlib.Path(name, "CACHEDIR.TAG").touch()
-        with grid() as pool:
-            pool.submit(fill).result()
-            shutil.rmtree("cleared", ignore_errors=True)
-            os.system("true")
-            print(os.access("cleared", os.F_OK), os.access("node_modules/a", os.F_OK))
-            os.rmdir("node_modules/a")
-        os.system("true")
-        print(os.access("node_modules/a", os.F_OK))
-    """
-    assert run_script(tmp_path / "project", script) == ["False True", "False"]
-    assert not os.path.exists("node_modules")
-
-
 def test_files_of_compiled_code_and_threads_arrive_from_the_middle_of_a_batch() -> None:
     def work(number: int) -> None:
         if number % 100 == 30:

@@ -4,12 +4,10 @@ In a pool the program would have found them, and may have removed them. Each sub
 whoever has changed them. The use of a path that does not exist here leaves no trace, so audit events report that.
 """
 
-import atexit
 import contextlib
 import fnmatch
 import functools
 import genericpath
-import itertools
 import os
 import re
 import sys
@@ -29,16 +27,11 @@ from .project import InodeVersion, current_version
 _REMOVALS = {"os.remove": 1, "os.rename": 2, "shutil.rmtree": 1}
 """With the place of the descriptor to which the path may be relative."""
 _LISTINGS = ("os.listdir", "os.scandir")
-_COMMANDS = {"os.system": 0, "subprocess.Popen": 1}
-"""With the place of the command among the arguments."""
-_STARTS = (*_COMMANDS, "os.posix_spawn", "os.forkpty")
-_MAX_PROBES = 100
+_COMMANDS = ("os.system", "subprocess.Popen", "os.posix_spawn", "os.forkpty")
 _MISS = "corpgrid.miss"
-_EVENTS = frozenset((*_REMOVALS, *_LISTINGS, *_STARTS, "os.rmdir", "glob.glob", _MISS))
+_EVENTS = frozenset((*_REMOVALS, *_LISTINGS, *_COMMANDS, "os.rmdir", "glob.glob", _MISS))
 _watchers: "weakref.WeakSet[Leftovers]" = weakref.WeakSet()
 _lock = threading.RLock()
-_made: dict[Path, InodeVersion | None] = {}
-"""The folders that were created for commands."""
 
 
 class _Leftover(NamedTuple):
@@ -65,8 +58,6 @@ class Leftovers:
         """With whether the program has surely removed it."""
         self._folders: dict[Path, _Folder] = {}
         """The existing local folders of the files, as they last were."""
-        self._unlisted: set[Path] = set()
-        """Those of them whose access time was set to zero."""
 
     def watch(self, names: Iterable[str]) -> None:
         """The device chose them, so they only ever make workers lose their own files."""
@@ -94,25 +85,6 @@ class Leftovers:
             self._folders[folder] = state = _Folder(current_version(folder), folder.stat().st_mtime_ns, {*os.listdir(folder)})
             self._discover(folder / name for name in state.names)
 
-    def expect_command(self) -> None:
-        """A command such as `make clean` need not name the files, so it gets their folders to remove or to list, as with a pool."""
-        self._compare_folders()
-        removed = {file for path, is_removed in self._touched.items() if is_removed for file in self._below.get(path, ())}
-        files = [file for file, (start, _) in self._files.items() if not start and file not in removed]
-        self.touch([file for file in files if file.parent == self._project], is_removed=False)
-        folders = {folder for file in files for folder in file.parents if self._project in folder.parents}
-        probes = sorted(folders, key=lambda each: len(each.parts))[:_MAX_PROBES]
-        for folder in probes:
-            with contextlib.suppress(OSError):
-                if folder.parent.resolve() == self._project.resolve() / folder.parent.relative_to(self._project):
-                    folder.mkdir()
-                    _made[folder] = current_version(folder)
-        for folder in itertools.filterfalse(os.path.islink, probes):
-            self._observe(folder)
-            with contextlib.suppress(OSError):
-                os.utime(folder, ns=(0, folder.stat().st_mtime_ns))
-                self._unlisted.add(folder)
-
     def _compare_folders(self) -> None:
         for folder, (version, modified, names) in [*self._folders.items()]:
             with contextlib.suppress(OSError):
@@ -121,28 +93,20 @@ class Leftovers:
                     self.touch([folder], is_removed=True)
                     self._discover([folder])
                     continue
-                status = folder.stat()
-                if folder in self._unlisted and status.st_atime_ns:
-                    self.touch([folder], is_removed=False)
-                if status.st_mtime_ns != modified:
+                if folder.stat().st_mtime_ns != modified:
                     self._observe(folder)
                     lost = [folder / name for name in names - self._folders[folder].names]
                     self.touch(lost, is_removed=True)
                     if lost and not self._is_root(folder) and ("CACHEDIR.TAG" in names or self._may_be_cache(folder)):
                         self.touch([folder], is_removed=False)
-        self._unlisted.clear()
 
     def _may_be_cache(self, folder: Path) -> bool:
         return self._project not in folder.parents or is_cache(str(self._project), folder.relative_to(self._project).as_posix())
 
     def concerned(self, event: str, args: tuple[Any, ...]) -> list[Path]:
-        if event in _STARTS and event not in _COMMANDS:
-            return []
         if event in _COMMANDS:
-            command = args[_COMMANDS[event]]
-            text = " ".join(map(os.fsdecode, command if isinstance(command, list | tuple) else [command]))
-            words = (word for word in re.split(r"""[\s"'`;|&<>()=]+""", text) if word)
-            return [path for word in words for path in self._matching(os.path.expanduser(os.path.expandvars(word)))]
+            # A command such as `make clean` need not name the files.
+            return [*self._files]
         given = os.fsdecode(args[0] or ".")
         if (event in _REMOVALS or event == "os.rmdir") and {*args[_REMOVALS.get(event, 1) :][:1]} - {None, -1} and not os.path.isabs(given):
             return []
@@ -222,8 +186,6 @@ def _note(event: str, args: tuple[Any, ...]) -> None:
     if event in _EVENTS and _is_of_program(event):
         with _lock, contextlib.suppress(OSError, TypeError, ValueError):  # A descriptor has no path.
             for watcher in _watchers:
-                if event in _STARTS:
-                    watcher.expect_command()
                 watcher.touch(watcher.concerned(event, args), event in _REMOVALS)
 
 
@@ -248,15 +210,6 @@ class _WatchedOs:
         return getattr(os, name)
 
 
-@atexit.register
-def _remove_empty_folders() -> None:
-    """A tool could take one for a complete cache. Until the exit, the program may rely on it."""
-    for folder, version in sorted(_made.items(), reverse=True):
-        with contextlib.suppress(OSError):
-            if current_version(folder) == version:
-                folder.rmdir()
-
-
 @functools.cache
 def _install() -> None:
     """A check for existence has no audit event."""
@@ -264,4 +217,4 @@ def _install() -> None:
     vars(genericpath)["os"] = _WatchedOs()
     Path.stat = _noting_misses(Path.stat)  # type: ignore[method-assign]
     if hasattr(os, "register_at_fork"):
-        os.register_at_fork(after_in_child=lambda: globals().update(_lock=threading.RLock(), _made={}))
+        os.register_at_fork(after_in_child=lambda: globals().update(_lock=threading.RLock()))
