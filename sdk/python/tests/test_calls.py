@@ -235,7 +235,9 @@ def test_printed_text_keeps_colours_but_cannot_command_the_terminal() -> None:
 
 
 def test_pickle_results_demands_trusted_devices_whatever_the_job_says() -> None:
-    options = Options(pickle_results=True, job={"constraints": {"trusted": False, "owner": "any"}})
+    with pytest.raises(ValueError, match="remove the field 'trusted'"):
+        Options(pickle_results=True, job={"constraints": {"trusted": False}}).spec({"run": [], "bundles": []}, [])
+    options = Options(pickle_results=True, job={"constraints": {"owner": "any"}})
     assert options.spec({"run": [], "bundles": []}, [])["constraints"] == {"trusted": True, "owner": "any"}
 
 
@@ -260,10 +262,10 @@ def test_an_option_that_equals_its_default_is_not_dropped_for_job() -> None:
         return spec["resources"]["cores"], spec["limits"]["memoryMiB"]
 
     assert reserved() == (4, 512)
-    with pytest.warns(UserWarning, match="'memoryMiB' of job is ignored"):
-        assert reserved(memory="2G") == (4, 2048)
-    with pytest.warns(UserWarning, match="'cores' of job is ignored"):
-        assert reserved(cpus=1) == (1, 512)
+    with pytest.raises(ValueError, match="remove the field 'memoryMiB' from job"):
+        reserved(memory="2G")
+    with pytest.raises(ValueError, match="remove the field 'cores' from job"):
+        reserved(cpus=1)
 
 
 @pytest.mark.parametrize("option", [{"max_workers": 0}, {"cpus": 0}, {"memory": "lots"}, {"memory": 2**31}, {"job": {"run": "x"}}], ids=str)

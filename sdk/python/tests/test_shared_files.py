@@ -1,12 +1,14 @@
 """The program and its workers agree on their files, as they do in a pool, or the call raises."""
 
+import ctypes
 import os
 import shutil
 import sqlite3
 import subprocess
 import sys
+import threading
 import uuid
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from pathlib import Path
 
 import cloudpickle
@@ -16,6 +18,8 @@ from test_worker_files import append, run, write
 from test_worker_state import run as run_script
 
 import corpgrid
+from corpgrid._files.former_versions import former_versions_of
+from corpgrid._worker.patterns import REPLACED_FOLDER
 
 pytestmark = pytest.mark.timeout(120)
 
@@ -111,6 +115,68 @@ def test_a_cleared_cache_gives_no_stale_result(tmp_path: Path, workers: int) -> 
                     print(is_kept, before.isdisjoint(pool.submit(draw, folder).result() for _ in range(2)))
     """
     assert run_script(tmp_path / "project", script) == ["True True"] * 6
+
+
+@pytest.mark.parametrize("workers", [1, 2])
+@pytest.mark.parametrize("recipe", ["rm -rf cache", "rm -rf cache; mkdir cache", "rm -f cache/deep/v*", "rm -f .ninja_log"])
+def test_a_cache_is_cleared_by_a_command_that_does_not_name_it(workers: int, recipe: str) -> None:
+    def draw() -> str:
+        if not os.path.exists(name):
+            write({"cache/CACHEDIR.TAG": "", name: uuid.uuid4().hex})
+        return Path(name).read_text()
+
+    name = ".ninja_log" if "ninja" in recipe else "cache/deep/value"
+    write({"clean.sh": recipe})
+    with corpgrid.Executor(workers) as executor:
+        for _ in range(2):
+            before = executor.submit(draw).result()
+            assert executor.submit(draw).result() == before
+            subprocess.run(["sh", "clean.sh"], check=True)
+            assert executor.submit(draw).result() != before
+
+
+@pytest.mark.parametrize("workers", [1, 2])
+def test_a_local_cache_that_is_cleared_unseen_gives_no_stale_result(tmp_path: Path, workers: int) -> None:
+    home = "~/" if workers == 1 else ""  # Only a sandbox gives a new worker a new home.
+    script = f"""
+        import ctypes
+        from concurrent.futures import ProcessPoolExecutor
+        from multiprocessing import get_context
+        def draw(folder):
+            (file := pathlib.Path(folder, "value").expanduser()).parent.mkdir(parents=True, exist_ok=True)
+            if not os.access(file, os.F_OK):
+                file.with_name("CACHEDIR.TAG").touch()
+                file.write_text(os.urandom(8).hex())
+            return file.read_text()
+        def check(pool, folder, command):
+            (local := pathlib.Path(folder).expanduser()).mkdir(parents=True, exist_ok=True)
+            (local / "CACHEDIR.TAG").touch(), (local / "other").touch()
+            before = {{pool.submit(draw, folder).result() for _ in range(2)}}
+            ctypes.CDLL(None).system(command.format(folder).encode())
+            return pool.submit(draw, folder).result() not in before
+        if __name__ == "__main__":
+            os.environ["HOME"] = {str(tmp_path / "home")!r}
+            pools = [ProcessPoolExecutor({workers}, get_context(how)) for how in ("fork", "spawn")]
+            for number, pool in enumerate([*pools, grid({workers}, env={{"HOME": {str(tmp_path / "sandbox")!r}}})]):
+                with pool:
+                    folder = f"{home}.cache/tool{{number}}"
+                    print(*(check(pool, folder, command) for command in ("true", "rm -r {{}}", "rm {{}}/[ov]*")))
+    """
+    assert run_script(tmp_path / "project", script) == ["False True True"] * 3
+
+
+def test_files_of_compiled_code_and_threads_arrive_from_the_middle_of_a_batch() -> None:
+    def work(number: int) -> None:
+        if number % 100 == 30:
+            sqlite3.connect(f"{number}.db").executescript("pragma synchronous=off; create table t (n)").connection.close()
+        elif number % 100 == 50:
+            os.close(ctypes.CDLL(None).creat(f"{number}.c".encode(), 0o644))
+        elif number % 100 == 70:
+            threading.Thread(target=Path(f"{number}.thread").touch).start()
+
+    with corpgrid.Executor(2) as executor:
+        list(executor.map(work, range(1000)))
+    assert len(os.listdir()) == 30
 
 
 def test_a_file_that_outputs_leaves_out_is_not_read_after_the_program_may_have_removed_it() -> None:
@@ -246,3 +312,43 @@ def test_the_advice_for_links_to_outer_folders_works() -> None:
         assert 'outputs=["out", "**"]' in run(copy, files=files).fix
     assert run(copy, files=["data", "out"], outputs=["out", "**"]) is None
     assert Path("../scratch/b").read_text() == "2"
+
+
+@pytest.mark.parametrize("workers", [1, 2])
+@pytest.mark.parametrize("files", [None, "data"])
+def test_a_link_to_nothing_is_a_link_on_the_worker(workers: int, files: str | None, tmp_path_factory: pytest.TempPathFactory) -> None:
+    def look() -> object:
+        links = {name: os.readlink(f"data/{name}") for name in names if os.path.islink(f"data/{name}")}
+        return links, sorted(os.listdir("data")), [name for name in names if os.path.exists(f"data/{name}")]
+
+    names = {"latest": "runs/3", ".lock": "me@host", "loop": "loop", "far": str(tmp_path_factory.mktemp("far") / "none")}
+    changes: list[Callable[[], object]] = [
+        lambda: None,
+        lambda: os.remove("data/.lock"),
+        lambda: os.symlink("other", "data/.lock"),
+        lambda: write({"data/runs/3/a": "text"}),
+        lambda: shutil.rmtree("data/runs"),
+    ]
+    write({"data/a": "text"})
+    for name, target in names.items():
+        os.symlink(target, f"data/{name}")
+    with corpgrid.Executor(workers, files=files) as executor:
+        for change in changes:
+            change()
+            assert executor.submit(look).result() == look()
+
+
+def test_later_runs_do_not_delete_the_kept_version_of_a_renamed_file() -> None:
+    write({"mine": "by hand"})
+    run(lambda: os.rename("mine", "result"), files=["mine"], outputs=["mine", "result"])
+    for number in range(7):
+        former_versions_of.cache_clear()
+        with corpgrid.Executor(1, outputs=["result"]) as executor:
+            executor.submit(os.system, f"echo 1 > left; printf {number} > result").result()
+    assert "by hand" in [path.read_text() for path in Path(REPLACED_FOLDER).glob("*/result")]
+
+
+def test_a_call_that_raises_does_not_lose_its_files_with_only_a_note() -> None:
+    write({"mine": "by hand"})
+    error = run(lambda: write({"mine": "new"}) or 1 / 0)
+    assert (type(error), type(error.__cause__), error.files) == (corpgrid.OutputError, ZeroDivisionError, {"mine": b"new"})

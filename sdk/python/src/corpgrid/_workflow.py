@@ -165,7 +165,7 @@ class Workflow:
             raise ValueError(f"{outside[0]} is an absolute path, which means another file on a worker; make it relative")
         names = [self._name(name) for name in command.products if not os.path.isabs(name)]
         spec: dict[str, Any] = {"version": 1, "shards": {"count": 1}}
-        spec = functools.reduce(lambda base, more: merged(base, more, warns=False), fields, spec)
+        spec = functools.reduce(lambda base, more: merged(base, more, is_strict=False), fields, spec)
         while True:
             try:
                 files, versions, order = self._send_files(command, spec.get("mounts", ()))
@@ -235,7 +235,17 @@ class Workflow:
             if not (str(path) in harmless or is_within(str(path), products) or how == "system" or (how == "home" and is_private))
         ]
         fix = "Declare each as an input, unless it holds secrets, or add `localrule: True`."
-        return f"{running.command.title} looked for {named(missed)}, which its worker lacked. {fix}" if missed else None
+        if missed:
+            return f"{running.command.title} looked for {named(missed)}, which its worker lacked. {fix}"
+        gaps = [each for each in record["observations"] if each["kind"] != "walked" and each["subject"] != "hidden"]
+        sent = {*map(Path, (*running.listing.files, *running.listing.folders))}
+        misses = MissFinder(origin._replace(sent=sent)).possible_misses(gaps)
+        # The worker has a stand-in for each file, so only other entries can be missing.
+        unsent = [path for path, *_ in misses if (str(path) in running.listing.withheld and not path.is_file()) or path == self.root]
+        declared = products | {*map(os.path.abspath, running.command.inputs)}
+        if possible := [os.path.relpath(path) for path in unsent if not is_within(str(path), declared)]:
+            return f"{running.command.title} may have missed {named(possible)}: it used too many paths. Add `localrule: True`."
+        return None
 
     def _receive(self, route: str, running: _Running, takes_others: bool) -> None:
         with tempfile.TemporaryDirectory(prefix=".corpgrid-", dir=".") as folder, tempfile.TemporaryFile(dir=folder) as file:

@@ -1,6 +1,7 @@
 """Notices when the program removes, lists or looks for files that only workers have, such as caches.
 
-In a pool the program would have found them, and may have removed them. Python reports most such uses as audit events.
+In a pool the program would have found them, and may have removed them. Each submission compares their local folders with the last state,
+whoever has changed them. The use of a path that does not exist here leaves no trace, so audit events report that.
 """
 
 import contextlib
@@ -19,12 +20,14 @@ from pathlib import Path
 from typing import Any, NamedTuple
 
 from .._worker.messages import HOME_START, TEMPORARY_START
+from .._worker.patterns import is_cache
+from .local_disk import LocalDisk
+from .project import InodeVersion, current_version
 
 _REMOVALS = {"os.remove": 1, "os.rename": 2, "shutil.rmtree": 1}
 """With the place of the descriptor to which the path may be relative."""
 _LISTINGS = ("os.listdir", "os.scandir")
-_COMMANDS = {"os.system": 0, "subprocess.Popen": 1}
-"""With the place of the command among the arguments."""
+_COMMANDS = ("os.system", "subprocess.Popen", "os.posix_spawn", "os.forkpty")
 _MISS = "corpgrid.miss"
 _EVENTS = frozenset((*_REMOVALS, *_LISTINGS, *_COMMANDS, "os.rmdir", "glob.glob", _MISS))
 _watchers: "weakref.WeakSet[Leftovers]" = weakref.WeakSet()
@@ -38,14 +41,23 @@ class _Leftover(NamedTuple):
     """The folder for which `start` stands."""
 
 
+class _Folder(NamedTuple):
+    version: InodeVersion | None
+    modified: int
+    names: set[str]
+
+
 class Leftovers:
     def __init__(self, project: Path) -> None:
         self._project = project
+        self._disk = LocalDisk(project)
         self._files: dict[Path, _Leftover] = {}
         self._below: dict[Path, set[Path]] = {}
         """The files at or below each path."""
         self._touched: dict[Path, bool] = {}
         """With whether the program has surely removed it."""
+        self._folders: dict[Path, _Folder] = {}
+        """The existing local folders of the files, as they last were."""
 
     def watch(self, names: Iterable[str]) -> None:
         """The device chose them, so they only ever make workers lose their own files."""
@@ -58,16 +70,43 @@ class Leftovers:
                     self._files[file] = _Leftover(start, root)
                     for path in (file, *file.parents):
                         self._below.setdefault(path, set()).add(file)
+                    self._discover(folder for folder in file.parents if folder.is_relative_to(root))
             if self._files:
                 _watchers.add(self)
                 _install()
 
+    def _discover(self, paths: Iterable[Path]) -> None:
+        for path in paths:
+            if path in self._below and path not in self._folders and self._disk.find(path):
+                self._observe(path)
+
+    def _observe(self, folder: Path) -> None:
+        with contextlib.suppress(OSError):
+            self._folders[folder] = state = _Folder(current_version(folder), folder.stat().st_mtime_ns, {*os.listdir(folder)})
+            self._discover(folder / name for name in state.names)
+
+    def _compare_folders(self) -> None:
+        for folder, (version, modified, names) in [*self._folders.items()]:
+            with contextlib.suppress(OSError):
+                if current_version(folder) != version:
+                    del self._folders[folder]
+                    self.touch([folder], is_removed=True)
+                    self._discover([folder])
+                    continue
+                if folder.stat().st_mtime_ns != modified:
+                    self._observe(folder)
+                    lost = [folder / name for name in names - self._folders[folder].names]
+                    self.touch(lost, is_removed=True)
+                    if lost and not self._is_root(folder) and ("CACHEDIR.TAG" in names or self._may_be_cache(folder)):
+                        self.touch([folder], is_removed=False)
+
+    def _may_be_cache(self, folder: Path) -> bool:
+        return self._project not in folder.parents or is_cache(str(self._project), folder.relative_to(self._project).as_posix())
+
     def concerned(self, event: str, args: tuple[Any, ...]) -> list[Path]:
         if event in _COMMANDS:
-            command = args[_COMMANDS[event]]
-            text = " ".join(map(os.fsdecode, command if isinstance(command, list | tuple) else [command]))
-            words = (word for word in re.split(r"""[\s"'`;|&<>()=]+""", text) if word)
-            return [path for word in words for path in self._matching(os.path.expanduser(os.path.expandvars(word)))]
+            # A command such as `make clean` need not name the files.
+            return [*self._files]
         given = os.fsdecode(args[0] or ".")
         if (event in _REMOVALS or event == "os.rmdir") and {*args[_REMOVALS.get(event, 1) :][:1]} - {None, -1} and not os.path.isabs(given):
             return []
@@ -94,6 +133,7 @@ class Leftovers:
         """The names on the workers of the outermost paths that the program lacks, each with whether it has surely removed it."""
         found: dict[str, bool] = {}
         with _lock:
+            self._compare_folders()
             touched, self._touched = self._touched, {}
             for path, is_removed in sorted(touched.items(), key=lambda item: not item[1]):
                 for file in [*self._below.get(path, ())]:
@@ -111,12 +151,14 @@ class Leftovers:
             self._below[path].discard(file)
             if not self._below[path]:
                 del self._below[path]
+                self._folders.pop(path, None)
 
     def clear(self) -> None:
-        """When the workers are replaced."""
+        """When the workers are replaced, or have ended."""
         with _lock:
             self._files.clear()
             self._below.clear()
+            self._folders.clear()
 
 
 def _is_of_program(event: str) -> bool:
@@ -126,6 +168,8 @@ def _is_of_program(event: str) -> bool:
         module = str(frame.f_globals.get("__name__"))
         package = module.partition(".")[0]
         if package in ("importlib", "_frozen_importlib_external") or (package == "glob" and event != "glob.glob" and _is_glob(frame)):
+            return False
+        if frame.f_code is Leftovers._observe.__code__:
             return False
         if module != __name__ and package not in sys.stdlib_module_names:
             return package != "corpgrid"
