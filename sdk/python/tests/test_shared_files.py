@@ -109,7 +109,7 @@ def test_a_cleared_cache_gives_no_stale_result(tmp_path: Path, workers: int) -> 
             with grid({workers}, env={{"HOME": {str(tmp_path / "sandbox")!r}}}) as pool:
                 for how, folder in [*((how, "cache") for how in {[*CLEARINGS.values()]}), ({CLEARINGS["check"]!r}, {last!r})]:
                     before = {{pool.submit(draw, folder).result() for _ in range(4)}}
-                    os.listdir(), exists("other"), os.system("true")
+                    os.listdir(), exists("other")
                     is_kept = pool.submit(draw, folder).result() in before
                     clear(how, folder)
                     print(is_kept, before.isdisjoint(pool.submit(draw, folder).result() for _ in range(2)))
