@@ -50,6 +50,7 @@ const LISTING = `for top; do
   test ! -e "$top" || find -H "$top" -type d \\( -readable -o -prune \\) -o -printf '%p %i %s %T@ %C@\\n' || exit
 done`;
 const ABSOLUTE_PATH = /(?<![\w/.])\/[^\s"'`\\:;,()|&<>]+/g;
+const STARTS_SERVER = /^(\S*sh -c )?(exec )?(\S*\/)?(llama-server|vllm|sglang|python[\d.]* -m (vllm|sglang)[\w.]*) /;
 /** They name folders of programs. */
 const SEARCH_PATH = /(?<!\w)(PATH|LD_LIBRARY_PATH|PYTHONPATH|CUDA_HOME)=\S*/g;
 
@@ -77,9 +78,10 @@ export function watchFiles(owner: OwnerFolders, command: AttemptSpec, startedAt:
     const second = await stampFiles(owner, command);
     const isAsLoaded = hashed !== undefined && ((first !== undefined && first === second) || hashed.changedAt < startedAt - ROUNDING_MS);
     const mayDownload = (command.process?.access?.hosts?.length ?? 0) > 0;
-    // All machines get the same inputs.
-    const isOfInputs = shown.length > 0 && !mayDownload && mountsOf(owner, command).length + (owner.software?.length ?? 0) === 0;
-    const isWhole = isAsLoaded && (hashed.hasShown || isOfInputs);
+    // All machines get the same inputs. A start script may take weights or options from any folder of the machine.
+    const hasFolders = mountsOf(owner, command).length + (owner.software?.length ?? 0) > 0;
+    const isCovered = !hasFolders || STARTS_SERVER.test(command.process?.argv?.join(' ') ?? '');
+    const isWhole = isAsLoaded && isCovered && (hashed.hasShown || (shown.length > 0 && !mayDownload));
     const source = mayDownload ? undefined : first && second && first + second;
     return { source, contents: isAsLoaded ? hashed.digest : unknown, ...(!isWhole && { isPartial: true }) };
   }

@@ -63,7 +63,7 @@ const FileStamp = z.strictObject({
   source: z.string().max(100).optional(),
   /** Comparable between machines: a hash of the contents of a model server's weights. */
   contents: z.string().max(100).optional(),
-  /** The server may have loaded weights that this hash does not cover. */
+  /** The server may have loaded weights or options that this hash does not cover. */
   isPartial: z.literal(true).optional(),
 });
 export type FileStamp = z.infer<typeof FileStamp>;

@@ -14,7 +14,7 @@ import { openAiError } from '../errors.ts';
 import { fingerprintOf } from '../models.ts';
 import { keepAnswer, outputTokensOf } from './batch-answers.ts';
 import type { BatchInput } from './batch-input.ts';
-import { type LineResponse, LineTries } from './batch-tries.ts';
+import { errorIn, type LineResponse, LineTries } from './batch-tries.ts';
 import type { Lanes } from './lanes.ts';
 import type { LineMemory, Reservation } from './line-memory.ts';
 import { OneServer, originOf } from './one-server.ts';
@@ -185,7 +185,7 @@ export class LineRunner {
       );
       this.#retried[pause === null ? 'delete' : 'add'](tries);
       const { status, body, headers, device, signs } = answer;
-      if (choice?.devices?.length === 0) tries.reason = 'the server that has answered so far is offline';
+      if (choice?.hasOthers && errorIn(body).code === 'unreachable') tries.reason = 'the server of this batch is not available';
       if (pause !== null) return pause;
       const origin = originOf(answer, [before, after], choice);
       if (origin !== undefined) this.#oneServer.answered(origin, (after ?? before)?.variants?.servers ?? [], device);

@@ -42,11 +42,15 @@ describe.runIf(process.platform === 'linux')('the stamp of a server’s files', 
     expect(await stamp()).not.toEqual(before);
   });
 
-  it('is partial unless the server shows a path that was hashed', async () => {
-    const { at, start } = await machine();
-    const isPartial = async (...shown: string[]) => (await start()(shown)).isPartial === true;
-    expect(await Promise.all([isPartial('/data/models/m/weights'), isPartial(at('software/weights'))])).toEqual([false, false]);
-    expect(await Promise.all([isPartial(), isPartial('publisher/model')])).toEqual([true, true]);
+  it.each([
+    [['llama-server', '-m', '/data/models/m/weights'], ['/data/models/m/weights'], [], false],
+    [['/bin/sh', '-c', 'exec python3 -m vllm.entrypoints.openai.api_server --model input'], ['input'], [], false],
+    [['vllm', 'serve', 'publisher/model'], ['publisher/model'], ['hub.example'], true],
+    [['sh', 'start.sh'], ['/data/models/m/weights'], [], true],
+    [['llama-server', '-m', 'x'], [], [], true],
+  ])('of %j, which shows %j and may reach %j, is partial: %s', async (argv, shown, hosts, isPartial) => {
+    const { start } = await machine();
+    expect((await start({ argv }, hosts)(shown)).isPartial === true).toBe(isPartial);
   });
 
   it('changes with the target of a linked folder', async () => {

@@ -24,7 +24,7 @@ it('starts on the named server, or else on the best, and leaves other batches al
 
 it('uses all servers whose weights are hashed, or that share an address', () => {
   const hashed = [server('c', HASHED_ORIGIN), server('d', HASHED_ORIGIN)];
-  expect(scene().one.choose(hashed)).toEqual({ origin: HASHED_ORIGIN, hasOthers: false, devices: undefined });
+  expect(scene().one.choose(hashed)).toEqual({ origin: HASHED_ORIGIN, hasOthers: false, isSmaller: false, devices: undefined });
   expect(scene().one.choose([...hashed, A])?.devices).toEqual(['c', 'd']);
   expect(scene().one.choose([server('c', 'api'), A, server('d', 'api')])?.devices).toEqual(['c', 'd']);
 });
@@ -68,6 +68,16 @@ it('does not leave the server of earlier answers for two refused lines, or a rec
   expect(one.choose([B])?.devices).toEqual([]);
   await host.advance(1_000);
   expect(one.choose([B])?.devices).toEqual(['b']);
+});
+
+it('moves to a server with a larger context for a row that is too long', () => {
+  const { one } = scene({ metadata: { one_server: 'a' } });
+  const servers = [{ ...B, contextSize: 2 }, A];
+  const refusal = { status: 400, body: { error: { code: 'context_length_exceeded' } } };
+  expect(one.refused(one.choose(servers), 0, refusal)).toBe(true);
+  one.answered('a', servers);
+  const next = one.choose(servers);
+  expect([next?.devices, one.refused(next, 0, refusal)]).toEqual([['b'], false]);
 });
 
 it('leaves the server of earlier answers if it fails the only new row', async () => {
