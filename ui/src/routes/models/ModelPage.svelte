@@ -2,6 +2,7 @@
   import { kindOf } from '#contract/inference/model-kind.ts';
   import { minReplicasOf } from '#contract/inference/model-settings.ts';
   import type { ModelReport } from '#contract/inference/models.ts';
+  import { UPSTREAM_SIZE } from '#contract/inference/models.ts';
   import { cardOf } from '#sdk/client/batches/table-plan.ts';
 
   import { useMay, useRouter, useSession } from '../../app/context.ts';
@@ -138,10 +139,10 @@
           {#if !server}<Section title="File">
             <dl>
               {#if facts}<div><dt>Kind</dt><dd>{kindOf(facts)} ({facts.architecture})</dd></div>{/if}
-              <div><dt>Size</dt><dd>{bytes(fileBytesOf(model))}{adapter ? `, with an adapter at scale ${adapter.scale}` : ''}{projector ? ', with a projector' : ''}</dd></div>
+              {#if model.size !== UPSTREAM_SIZE}<div><dt>Size</dt><dd>{bytes(fileBytesOf(model))}{adapter ? `, with an adapter at scale ${adapter.scale}` : ''}{projector ? ', with a projector' : ''}</dd></div>{/if}
               <div><dt>Context</dt><dd>{model.isContextAssumed ? 'not reported' : counted(model.contextSize, 'token')}{facts?.contextLength ? `, trained for ${count(facts.contextLength)}` : ''}</dd></div>
               <div><dt>Source</dt><dd>{model.source ?? 'offered by agents'}</dd></div>
-              <div><dt>SHA-256</dt><dd><code>{shortHash(model.sha256)}</code> <CopyButton text={model.sha256} what="the hash" /></dd></div>
+              {#if model.size !== UPSTREAM_SIZE}<div><dt>SHA-256</dt><dd><code>{shortHash(model.sha256)}</code> <CopyButton text={model.sha256} what="the hash" /></dd></div>{/if}
             </dl>
           </Section>{/if}
           <Section title="Settings"><SettingsForm {model} onfitquery={(query) => (fitQuery = query)} /></Section>
