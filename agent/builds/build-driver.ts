@@ -153,8 +153,9 @@ async function installPackages(
   const npm = (request.lock?.npm ?? request.npm) && (await installNpm(workspace, request, active, install));
   if (npm !== undefined) variables['PATH'] += `:${ENVIRONMENT_PATH}/node_modules/.bin`;
   done('npm');
-  // The flag keeps a link of a package from redirecting the write.
-  if (request.isolated) await writeFile(path.join(workspace.tree, 'pyvenv.cfg'), 'include-system-site-packages = false\n', { flag: 'wx' });
+  // On Windows, Python is in the top folder, and would take the folder above for its prefix. The flag refuses a link of a package.
+  if (request.isolated && !workspace.platform.startsWith('win32'))
+    await writeFile(path.join(workspace.tree, 'pyvenv.cfg'), 'include-system-site-packages = false\n', { flag: 'wx' });
   const lock = { minSystem: workspace.target.minSystem, conda, pip, npm };
   if (workspace.isCross) return { lock, variables: await finishCrossBuild(workspace) };
   await finishTree(workspace);

@@ -165,8 +165,8 @@ export function userSettings(workdir: string, job: FileWork, local: Variables, s
   const foreign =
     process.platform === 'linux' ? [] : shared.filter(([name, value]) => !/^(PATH|SHELL)$/.test(name) && namesOuterPath(value, place));
   const indexes = Object.keys(local).filter((name) => ARRAY_INDEX.test(name) && !(name in env));
-  const { TMPDIR = '/tmp' } = local;
-  const ownTmp = TMPDIR === '/tmp' || 'TMPDIR' in env ? undefined : TMPDIR;
+  const { TMPDIR = '' } = local;
+  const ownTmp = /^(\/tmp\/*)?$/.test(TMPDIR) || 'TMPDIR' in env ? undefined : TMPDIR;
   const reasons = [
     ['looks secret; --secret gives a job one', secret],
     ['differs in each run, which would defeat the cache; --env sends it', changing],

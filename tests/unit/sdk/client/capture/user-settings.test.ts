@@ -92,6 +92,10 @@ describe('the variables of a plain job', () => {
     });
   });
 
+  it.each(['/tmp/', ''])('have no temporary folder of their own with TMPDIR="%s"', (TMPDIR) => {
+    expect(settingsOf({ TMPDIR }).ownTmp).toBeUndefined();
+  });
+
   it('include those that only start like the variables of a login or a scheduler', () => {
     const own = { SSH_LOG: 'auth.log', PAM_MATRIX: '250', SGE_ALPHA: '3', LSF_ORDER: '16' };
     expect(inShard(own)).toMatchObject(own);
