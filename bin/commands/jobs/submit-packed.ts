@@ -54,7 +54,10 @@ export async function showPacking<Jobs extends readonly PackedJob[]>(
   pack: (onProgress: (text: string) => void, endProgress: () => void) => Promise<Jobs>,
 ): Promise<Jobs> {
   const timer = setTimeout(limitYoungGeneration, SHORT_PACKING_MS);
-  const jobs = await step(pack).finally(() => clearTimeout(timer));
+  // A repair packs with the same listener, while other lines are printed.
+  let isPacked = false;
+  const jobs = await step((update, end) => pack((text) => (isPacked ? undefined : update(text)), end)).finally(() => clearTimeout(timer));
+  isPacked = true;
   const lines = jobs.flatMap((job) => [...leftOutLines(job.leftOut), ...job.warnings.map((text) => `warning: ${text}`)]);
   lines.push(...takeScanCacheMessages());
   for (const line of new Set(lines)) note(onOneLine(line));
