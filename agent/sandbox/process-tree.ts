@@ -231,7 +231,7 @@ export interface SandboxProxy {
 /**
  * An observation of contract/agent/watch-record.ts, with the absolute path that the command used. Each record ends with the kind
  * `seconds`, whose subject is the time that watching took.
- * The kind `unread` names a file in /tmp that was last opened only for writing. It stays on the machine.
+ * The kind `unread` names a file in /tmp or a hidden folder that was last opened only for writing. It stays on the machine.
  */
 export interface Observed {
   readonly kind: string;
@@ -241,8 +241,8 @@ export interface Observed {
 
 /** What the sandbox must know to check a command (calls/checks.pl). Paths are those of the sandbox. */
 export interface CommandChecks {
-  /** The system folders are the machine's or the environment's, so only searches in them are observed. */
-  readonly usesSystem: boolean;
+  /** A Perl pattern for the folders that are the machine's or the environment's, or ''. Only searches in them are observed. */
+  readonly system: string;
   /** The home folder and the folder around the user's project are no system folders, wherever they are. */
   readonly home: string;
   readonly project: string;

@@ -27,6 +27,13 @@ export function isSystemPath(location: string): boolean {
   return SYSTEM_PATH.test(location);
 }
 
+const PROGRAMS_OR_SHARED = /\/s?bin(\/|$)|^(\/usr(\/local)?)?(\/(etc|var|share|include|lib\w*(\/\w+-linux-\w+)?))?$/;
+
+/** Whether this system path counts as the user's if a link or a search path names it. A program and a folder such as /usr/lib do not. */
+export function mayBeOwnSystemPath(location: string): boolean {
+  return isSystemPath(location) && !PROGRAMS_OR_SHARED.test(location) && !belongsToMachine(location);
+}
+
 /** The folder around a project that is its user's even below a system folder, such as /var/www for /var/www/shop. */
 export function surroundingsOf(project: string): string {
   const parent = project.slice(0, Math.max(0, project.lastIndexOf('/')));

@@ -27,6 +27,7 @@ import type { Layer, PreparedAttempt, PreparedProcess } from '../driver.ts';
 import type { CapturedRoot } from './captured-layers.ts';
 import { maskText } from './mask-secrets.ts';
 import { outerTreesOf } from './outer-inputs.ts';
+import { systemPatternOf } from './outside/own-system-paths.ts';
 import { sharedLinksOf } from './outside/shared-links.ts';
 import type { BorrowedSandbox } from './sandbox-pool.ts';
 import type { WorkPlan } from './working-directory.ts';
@@ -78,9 +79,11 @@ export function checksOf(borrowed: BorrowedSandbox, { process }: PreparedAttempt
   const parents = new Set(own.flatMap((entry) => parentsOf(entry.path)));
   const leaves = own.flatMap((entry) => (parents.has(entry.path) ? [] : `/${entry.path}`));
   const top = stepsOf(leaves[0] ?? '').findLast((step) => leaves.every((leaf) => restIn(step, leaf) !== undefined));
-  const ownPath = top === undefined ? '' : (borrowed.linked?.realOf(work + top) ?? work + top);
+  // A link of the job replaces the copy that a shard has in the place of its own link.
+  const links = borrowed.linked ?? (process?.links && borrowed.captured && sharedLinksOf(borrowed.captured));
+  const ownPath = top === undefined ? '' : (links?.realOf(work + top) ?? work + top);
   return {
-    usesSystem: view.scope !== undefined,
+    system: view.scope === undefined ? '' : systemPatternOf(borrowed.captured, process),
     home,
     project: surroundingsOf(view.workdir),
     ownPath,

@@ -149,7 +149,7 @@ async function outcomeOf(ran: FinishedRun, borrowed: BorrowedSandbox, { request,
   // An error caused by the sandbox gets a warning, because a script without `set -e` succeeds in spite of it.
   const limit = (own && ownLimitIn(ran.stderr)) ?? architectureLimitIn(end, ran.stderr);
   if (limit !== undefined) noteWriterFor(request)(`warning: ${limit}`);
-  const problem = await collectAll(borrowed, request, () => ran.observed.push({ kind: 'discarded', subject: '', detail: '' }));
+  const problem = await collectAll(borrowed, request, ran.observed);
   if (problem !== null) return keepStdout(ran, request).then(() => failed(problem));
   const { process, outputPath, attachmentPath = '' } = request;
   const changes = process?.collectChanges && lstatSync(attachmentPath, { throwIfNoEntry: false });
@@ -357,9 +357,10 @@ async function collectFailed({ tree, linked }: BorrowedSandbox, request: Prepare
 }
 
 /** Like `collect`, but results outside the working directory are a problem too, unless the job has narrowed its files and gets some. */
-async function collectAll(borrowed: BorrowedSandbox, request: PreparedAttempt, discards: () => void): Promise<string | null> {
+async function collectAll(borrowed: BorrowedSandbox, request: PreparedAttempt, observed: Observed[]): Promise<string | null> {
   const { process, outputPath } = request;
-  const lost = process && (process.collect ?? process.collectChanges) ? await lostResults(borrowed, process) : null;
+  const discards = (): void => void observed.push({ kind: 'discarded', subject: '', detail: '' });
+  const lost = process && (process.collect ?? process.collectChanges) ? await lostResults(borrowed, process, observed) : null;
   if (lost === null) return collect(borrowed, request, discards);
   if (process?.session !== undefined) {
     warn(request, { code: 'outside', text: lost.text });

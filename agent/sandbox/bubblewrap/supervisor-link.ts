@@ -2,7 +2,6 @@ import { constants } from 'node:os';
 import { getSystemErrorName } from 'node:util';
 
 import type { LogStream } from '#contract/agent/attempt-report.ts';
-import { SYSTEM_PATH } from '#contract/environments/machine-paths.ts';
 
 import type { CommandChecks, CommandExit, WorkEntry, WorkFile } from '../process-tree.ts';
 
@@ -29,17 +28,9 @@ export function listOf(fields: readonly Field[]): Field[] {
 /** The arguments of `start_checks` in checks.pl. */
 export function checkFields(checks: CommandChecks | undefined): Field[] {
   if (checks === undefined) return [];
-  const { usesSystem, home, project, ownPath, attributes, changeTimes, hasUnsentInput, inputType, inputBytes, hasTerminal } = checks;
+  const { system, home, project, ownPath, attributes, changeTimes, hasUnsentInput, inputType, inputBytes, hasTerminal } = checks;
   const input = [Number(hasUnsentInput), inputType, inputBytes, Number(hasTerminal)];
-  return [
-    usesSystem ? SYSTEM_PATH.source : '',
-    home,
-    project,
-    ownPath,
-    ...listOf(attributes.flat()),
-    ...listOf(changeTimes.flat()),
-    ...input,
-  ];
+  return [system, home, project, ownPath, ...listOf(attributes.flat()), ...listOf(changeTimes.flat()), ...input];
 }
 
 /** `sourceOf` returns where the supervisor finds a file. */

@@ -155,7 +155,7 @@ sub use_moved {
 sub open_captured {
   my ($pid, $path, $flags) = @_;
   return lend_terminal($flags) if $input_terminal && $path eq '/dev/tty' && session_of($pid) == session_of('self');
-  follow_temporary($path, $flags) if index($path, '/tmp/') >= 0;
+  follow_temporary($path, $flags) if index($path, '/tmp/') >= 0 || index($path, '/.') >= 0;
   check_right_to_create($path) if $flags & $O_CREAT;
   my $use = !($flags & $O_CREAT) || $path =~ m{/\z} ? 'missing' : ($flags & $O_EXCL_OR_TRUNC) == $O_TRUNC ? 'replaced' : 'created';
   my $is_new = $use eq 'created' && $flags & $O_EXCL;

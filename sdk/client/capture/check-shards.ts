@@ -5,7 +5,7 @@ import path from 'node:path';
 import { type Observation, RECORD_PAGE_SHARDS, type ShardRecord } from '#contract/agent/watch-record.ts';
 import type { ShardReport } from '#contract/api/shard-reports.ts';
 import { ENVIRONMENT_PATH } from '#contract/environments/built-environment.ts';
-import { belongsToMachine, comparedListing } from '#contract/environments/machine-paths.ts';
+import { belongsToMachine, comparedListing, mayBeOwnSystemPath } from '#contract/environments/machine-paths.ts';
 import { ifPossible } from '#runtime/errors.ts';
 import { sha256Of } from '#runtime/files/file-platform.ts';
 import { parentsOf } from '#runtime/files/relative-path.ts';
@@ -208,7 +208,12 @@ export class ShardChecker {
     const inProject =
       ['missing', 'unsent'].includes(kind) && this.disk.find(named) && this.#secrets.hasAt(named) ? this.#nameInProject(named) : undefined;
     if (inProject !== undefined) return differenceAt('secret', inProject);
-    return kind === 'unsent' || counts(named, this.#origin, this.#home) ? this.#compareEntry(kind, named, detail) : undefined;
+    if (kind === 'unsent' || counts(named, this.#origin, this.#home)) return this.#compareEntry(kind, named, detail);
+    // A sandbox reports such a path only if a link or a search path names it. Only a job with its own system folders can get it.
+    const isOwn = scope === 'user' && mayBeOwnSystemPath(named) && counts(named, { ...this.#origin, hasSystem: true }, this.#home);
+    const found = isOwn ? this.#compareEntry(kind, named, detail) : undefined;
+    const isLacked = typeof found === 'object' && (found.kind === 'entry' || found.kind === 'listing');
+    return isLacked ? { ...found, kind: 'software', inProject: this.#nameInProject(named) } : found;
   }
 
   /** Whether this path of a shard's /tmp stands for an earlier file in the user's `TMPDIR`. Caches do not count. */
@@ -271,6 +276,8 @@ export class ShardChecker {
     if (typeof entry !== 'object') return entry ?? (kind === 'unsent' ? differenceAt('entry', named) : undefined);
     const { real: location, stats } = entry;
     if (belongsToMachine(location) || !isOrdinary(stats)) return undefined;
+    const misnamed = kind === 'listing' ? this.#misnamedIn(location) : undefined;
+    if (misnamed !== undefined) return differenceAt('misnamed', misnamed);
     if (kind === 'listing') return this.#listsEqually(location, detail) ? undefined : { kind, location, named };
     // Locally too, the command would have replaced the file, but only one that was sent can be replaced in the project.
     if (kind === 'replaced' && stats.isFile()) return this.#isNew(stats) || this.#isProduct(named) ? undefined : this.#deletedAt(named);
@@ -299,6 +306,12 @@ export class ShardChecker {
   /** An entry that has appeared since the job was packed is no answer that the local command would have got. */
   #isNew({ birthtimeMs, mtimeMs }: Stats): boolean {
     return (birthtimeMs || mtimeMs) > this.#origin.packedAt + 1;
+  }
+
+  /** An entry whose name is not UTF-8. Node decodes it with replacement characters, and then finds nothing under that name. */
+  #misnamedIn(folder: string): string | undefined {
+    const locations = this.disk.entriesIn(folder)?.flatMap(({ name }) => (name.includes('\ufffd') ? path.join(folder, name) : []));
+    return locations?.find((location) => this.disk.entryAt(location) === undefined);
   }
 
   #listsEqually(folder: string, digest: string): boolean {

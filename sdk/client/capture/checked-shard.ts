@@ -8,12 +8,14 @@ export const REPAIRABLE = ['entry', 'listing', 'software', 'input'] as const;
 export interface Difference {
   /**
    * `beside`: it is beside the original of an input that has another path in the shard. `connection` and `variable` have an address or a
-   * name as their location. `terminal`: it waited for typed input. `untouched`: no shard has used its own file.
+   * name as their location. `terminal`: it waited for typed input. `untouched`: no shard has used its own file. `misnamed`: it has
+   * listed the folder of this entry, whose name is not UTF-8.
    */
   readonly kind:
     | (typeof REPAIRABLE)[number]
     | 'secret'
     | 'unreadable'
+    | 'misnamed'
     | 'excluded'
     | 'beside'
     | 'connection'
@@ -23,6 +25,8 @@ export interface Difference {
   /** The real path, and the one that the shard has reported, which may lead through links that it lacked. */
   readonly location: string;
   readonly named: string;
+  /** For `software`: the path by which a link of the project leads to it. */
+  readonly inProject?: string | undefined;
   /** The shard has deleted its stand-in, so that only the entry itself helps. */
   readonly isDeleted?: true;
 }

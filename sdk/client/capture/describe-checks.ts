@@ -1,6 +1,8 @@
 import { homedir } from 'node:os';
 import path from 'node:path';
 
+import { shellWord } from '#runtime/os/shell-word.ts';
+
 import { fixingOptions, MAX_NAMED_FILES } from '../missed/fixing-options.ts';
 import type { Missed } from '../missed/miss.ts';
 import { counted, listed } from '../pack/amounts.ts';
@@ -36,6 +38,7 @@ const DIFFERENCES: Readonly<Record<Difference['kind'], (names: string, origin: J
   terminal: () => 'waited for input from your terminal',
   secret: (names) => `tried to read ${names}, which was withheld because it looks secret`,
   unreadable: (names) => `looked for ${names}, which you may not read`,
+  misnamed: (names) => `listed a folder without ${names}, whose name is not UTF-8 and cannot be sent`,
   excluded: (names) => `looked for ${names}, which --exclude matches by name outside the project`,
   beside: (names) => `lacked ${names} beside the copy of its input`,
   connection: (names) => `could not connect to ${names}, because the job has no network`,
@@ -53,9 +56,32 @@ const ALTERNATIVES: Readonly<Partial<Record<Difference['kind'], string>>> = {
   unreadable: '--exclude hides it from the command',
   excluded: 'To exclude only in the project, start the pattern with /. To hide this path too, give it to --exclude',
   connection: 'Shards cannot reach the servers on your own loopback or sockets; --clean accepts a connection that fails',
-  variable: 'For a credential, use --secret. If the command does not need it, start the CLI with env -u NAME',
   untouched: 'Put {file} into the command',
 };
+
+/** The advice that comes last, because the user must choose. */
+function choicesFor(differences: readonly Difference[], { root }: JobOrigin): string[] {
+  const namesOf = (wanted: Difference['kind']): string[] => [
+    ...new Set(differences.flatMap(({ kind, location }) => (kind === wanted ? location : []))),
+  ];
+  const flags = (flag: string, values: readonly string[]): string => values.map((value) => `${flag} ${shellWord(value)}`).join(' ');
+  const patternOf = (location: string): string =>
+    path
+      .relative(root, location)
+      .replaceAll(/[\\*?[\]!]/g, '\\$&')
+      .replaceAll(/\ufffd+/g, '*');
+  const patterns = namesOf('misnamed').slice(0, MAX_NAMED_FILES).map(patternOf);
+  const variables = namesOf('variable');
+  return [
+    patterns.length === 0 ? [] : `Rename it, or hide it from the command with ${flags('--exclude', patterns)}`,
+    variables.length === 0
+      ? []
+      : [
+          `If the command does not need it, start with env ${flags('-u', variables)} corpgrid`,
+          `Otherwise add ${flags('--env', variables)} for an ordinary value; store a credential with \`corpgrid secrets set\`, and add ${flags('--secret', variables)}`,
+        ],
+  ].flat();
+}
 
 function who(shards: readonly CheckedShard[]): string {
   return `shard ${shards[0]?.shard}${shards.length > 1 ? ` and ${counted(shards.length - 1, 'other')}` : ''}`;
@@ -101,6 +127,7 @@ export function describeChecks(shards: readonly CheckedShard[], origin: JobOrigi
     obstacle === undefined || next === undefined ? [] : `The shards were not repeated, because ${obstacle}`,
     [...new Set(differences.map(({ kind }) => kind))].flatMap((kind) => ALTERNATIVES[kind] ?? []),
     options.length === 0 ? [] : `Add ${options.join(' ')}`,
+    choicesFor(differences, origin),
   ];
   return { warnings: [sentences.flat().join('. ')], notes };
 }

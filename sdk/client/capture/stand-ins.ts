@@ -103,11 +103,13 @@ export function selectStandIns(
     const isOmitted = (entry: Dirent, location: string): boolean => isStale(entry, location) || (omitsChanging && changing.has(location));
     const all = entries.filter(({ entry, location }) => !tree?.has(location) && !isGiven(location) && !isOmitted(entry, location));
     const isWhole = whole.has(folder) || (!isCached && all.length <= MAX_UNLISTED_NAMES);
-    const unsent = isWhole ? all : all.filter(({ entry, location }) => isImportable(entry) && (entry.isFile() || !own.has(location)));
+    const wanted = isWhole ? all : all.filter(({ entry, location }) => isImportable(entry) && (entry.isFile() || !own.has(location)));
     const isValid = (location: string): boolean =>
       !location.includes('\ufffd') && pathProblem(STAND_INS + inShard(first, location)) === null;
+    // No module has such a name, so only another listing than Python's is reported.
+    const unsent = wanted.filter(({ location }) => isValid(location));
     if (unsent.length > (tried.has(folder) ? room : Math.min(room, MAX_UNLISTED_NAMES))) continue;
-    if (!unsent.every(({ location }) => isValid(location))) continue;
+    if (unsent.length < wanted.length && !isValid(path.join(folder, '__init__.py'))) continue;
     room -= unsent.length;
     // If only the project counts, nothing but a stand-in shows that a shard has followed a link out of it.
     const hasLinks = tried.has(folder) && view.scope !== 'project';
@@ -116,7 +118,7 @@ export function selectStandIns(
       else if (hasLinks) tree?.add(location);
       else found.entries.set(location, 'link');
     }
-    (isWhole && !omitsChanging ? found.complete : found.importable).push(folder);
+    (isWhole && !omitsChanging && unsent.length === wanted.length ? found.complete : found.importable).push(folder);
   }
   return found;
 }

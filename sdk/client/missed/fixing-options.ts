@@ -95,8 +95,8 @@ export function fixingOptions(differences: readonly Difference[], origin: JobOri
   return [
     ...(captures ? ['--capture', ...inputsFor(ofKinds('beside'), origin, disk).inputs.map(pathOption)] : inputs.map(pathOption)),
     ...(mayBring ? software.filter((each) => isProgramPath(each) && isSystemPath(each)) : []).map((each) => `--bring ${shellWord(each)}`),
+    ...new Set(captures ? [] : differences.flatMap(({ inProject }) => inProject ?? []).map(pathOption)),
     ...ofKinds('secret').map(pathOption),
-    ...ofKinds('variable').map((name) => `--env ${name}`),
     ...hosts.map((host) => `--allow-host ${shellWord(host)}`),
     ...(ofKinds('input').length > 0 ? ['--stdin'] : []),
   ].slice(0, 2 * MAX_OPTIONS);

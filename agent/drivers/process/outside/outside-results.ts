@@ -13,6 +13,7 @@ import { parentsOf } from '#runtime/files/relative-path.ts';
 import type { PreparedProcess } from '../../driver.ts';
 import type { BorrowedSandbox } from '../sandbox-pool.ts';
 import { writesBehindLinks } from './linked-writes.ts';
+import { namedResults } from './named-results.ts';
 import { leadsToUser, outerWrites } from './outer-writes.ts';
 import { resultsInTmp } from './results-in-tmp.ts';
 import { presentLinksOf, sharedLinksOf } from './shared-links.ts';
@@ -30,6 +31,8 @@ interface Ended {
   readonly hasResult: boolean;
   readonly observed: readonly Observed[];
 }
+
+const unreadIn = (observed: readonly Observed[]): string[] => observed.flatMap(({ kind, subject }) => (kind === 'unread' ? subject : []));
 
 /** In a captured job, a folder of inputs may be a link. The inputs are then where it leads. */
 function isBelowLink({ own }: BorrowedSandbox, name: string): boolean {
@@ -55,14 +58,16 @@ function foldersOf({ tree: { environment } }: BorrowedSandbox): string[] {
 }
 
 /**
- * Says which files outside the working directory and the temporary folders would be lost, if any. `isDeclared`: a link of the working
- * directory makes them outputs.
+ * Says which results outside the working directory would be lost, if any. `isDeclared`: a link of the working directory makes them
+ * outputs.
  */
 export async function lostResults(
   borrowed: BorrowedSandbox,
-  { outputs = [] }: PreparedProcess,
+  process: PreparedProcess,
+  observed: readonly Observed[],
 ): Promise<{ readonly text: string; readonly isDeclared: boolean } | null> {
   const { tree, captured, shared } = borrowed;
+  const { outputs = [] } = process;
   const { outside, seenAs = [] } = tree.files();
   if (outside === undefined || captured === undefined) return null;
   const { ends: sharedEnds, targetOf } = sharedLinksOf(captured);
@@ -86,12 +91,21 @@ export async function lostResults(
     );
     return movedByName.get(path.posix.basename(location))?.some(({ time }) => hasTime(mtimeMs, time)) === true;
   }
-  const { scope, hasOuterOutputs } = captured.view;
+  const { scope, hasOuterOutputs, workdir, home } = captured.view;
   const linked = await writesBehindLinks(tree.files(), captured, isInput, outputs);
   // A folder in /tmp is not temporary if the shard's own files are in it. A hidden one may have the caches of other programs.
   const ends = [...(borrowed.linked?.outerTargets ?? []), ...sharedEnds].map(([, end]) => end).filter((end) => !end.includes('/.'));
-  const names =
-    linked?.locations ?? (await outerWrites(outside, isInput, [...foldersOf(borrowed), ...ends], hasOuterOutputs === true ? outputs : []));
+  const collected = hasOuterOutputs === true ? outputs : [];
+  function isLost(location: string): boolean {
+    const stats = leadsToUser([location], workdir) ? undefined : ifPossible(() => lstatSync(outside + location));
+    // The sandbox notes neither the start of a program nor a read before the last write.
+    const isUnused =
+      stats?.isFile() === true && stats.size > 0 && !(stats.mode & 0o100) && stats.atimeMs <= (stats.birthtimeMs || Infinity);
+    return isUnused && !isInput(location, stats) && !declaredBy(collected)(OUTER_OUTPUTS + location);
+  }
+  const named = scope === 'project' ? [] : namedResults(process, unreadIn(observed), home).flatMap((each) => present.realOf(each) ?? []);
+  const visible = linked?.locations ?? (await outerWrites(outside, isInput, [...foldersOf(borrowed), ...ends], collected));
+  const names = linked?.locations ?? [...new Set([...visible, ...named.filter(isLost).sort()])];
   if (names.length === 0) return null;
   const patterns = new Set(names.map((name) => `${escapeGlob(path.posix.dirname(name))}/*${escapeGlob(path.posix.extname(name))}`));
   const flags = [...patterns].slice(0, MAX_NAMED_FILES).map((pattern) => `--output ${shellWord(pattern)}`);
@@ -101,13 +115,13 @@ export async function lostResults(
   return { text: `the command wrote ${listOf(names)} outside the working directory: ${input}${fix}`, isDeclared: linked !== undefined };
 }
 
-/** A file in /tmp may as well be temporary, so it gets only a warning. */
+/** Any other file in /tmp may as well be temporary, so it gets only a warning. */
 export function tmpWarnings(
   borrowed: BorrowedSandbox,
   { argv = [], outputs = [] }: PreparedProcess,
   { stdout, stderr, observed, hasResult }: Ended,
 ): ShardWarning[] {
-  const unread = observed.flatMap(({ kind, subject }) => (kind === 'unread' ? subject : []));
+  const unread = unreadIn(observed);
   const { tree, captured } = borrowed;
   // With a local view, /tmp may also have the user's folders, unchanged copies, and outputs.
   const isOfCapture = (name: string): boolean =>

@@ -7,7 +7,7 @@ import { ifPossible } from '#runtime/errors.ts';
 
 const MAX_VISITED_ENTRIES = 2000;
 /** Hidden files, caches, Go's downloads, logs, locks, the folders of a user (`hsperfdata_job`), and the random numbers of Java's names. */
-const NO_RESULT = /^\.|cache|^(go|Library)$|(^|[._-])(log|(std)?err|lock|pid|tmp|so|job)$|\d{15}/i;
+export const NO_RESULT = /^\.|cache|^(go|Library)$|(^|[._-])(log|(std)?err|lock|pid|tmp|so|job)$|\d{15}/i;
 
 interface LeftFile {
   readonly name: string;

@@ -102,6 +102,13 @@ describe.runIf(process.platform === 'linux')('a plain job', () => {
     expect(await judge([['unfound /usr/bin/env']], inImage)).toMatch(/ran in an image without \/usr\/bin\/env.*--clean/);
   });
 
+  it('that cannot be captured is told to send a link into a system folder with --input', async () => {
+    const root = realpathSync(await temporaryFolder('linked'));
+    writeTree(root, { data: '-> /usr/share/doc' });
+    const settings = { root, folder: root, outerLinks: [`${root}/data`], declares: 'other', mayCapture: false };
+    expect(await judge([['missing /usr/share/doc']], settings)).toMatch(/Add --input data$/);
+  });
+
   it('has not lacked the environment that was built in place of the active one', async () => {
     expect(await judge([['missing /opt']], { replaced: ['/opt'] })).toBe('');
   });
@@ -160,7 +167,7 @@ describe.runIf(process.platform === 'linux')('a plain job', () => {
     ['app.yaml', 'model:\n  key_env: API_KEY\n'],
     ['app.toml', 'key_env = "API_KEY"'],
   ])('fails for a withheld variable that %s reads', async (name, text, command) => {
-    expect(await reading(name, text, command)).toMatch(/needed the variable API_KEY.*Add --env API_KEY$/);
+    expect(await reading(name, text, command)).toMatch(/needed the variable API_KEY.*env -u API_KEY corpgrid.*--secret API_KEY$/);
   });
 
   const opening = (name: string, text: string, subject = name) =>

@@ -1,0 +1,85 @@
+import { afterAll, beforeAll, describe, expect, it } from 'vitest';
+
+import { untilPresent } from '#tests/faults/grid-under-test.ts';
+import { capturedHome } from '#tests/support/captured-home.ts';
+import type { TreeFiles } from '#tests/support/environments.ts';
+import { type Grid, startGrid } from '#tests/support/grid.ts';
+
+/** Inputs and results at paths that a shard does not share with its user. */
+
+let grid: Grid;
+beforeAll(async () => {
+  grid = await startGrid();
+  await untilPresent(grid, [(await grid.startAgent('desk', { slots: 2 })).device]);
+});
+afterAll(() => grid.end());
+
+describe.for(['/var/opt', '/usr/local/share'])('the user’s own files in %s', (folder) => {
+  /** Only the client has these files. */
+  async function run(command: string, files: TreeFiles) {
+    const own = { 'own/sales/a.csv': '1\n', 'own/sales/b.csv': '2\n', 'own/lib/fast.py': 'K = 4', 'own/rate.conf': '5\n' };
+    const links = { 'project/data': `-> ${folder}/sales`, 'project/rate.conf': `-> ${folder}/rate.conf` };
+    const { shell } = await capturedHome({ ...own, ...links, ...files, 'run.sh': `mount --bind ~/own ${folder}; ${command}` }, grid);
+    return shell(`${process.getuid?.() === 0 ? 'unshare -m' : 'unshare -cm --keep-caps'} sh -e ~/run.sh`);
+  }
+
+  it.for([
+    ['', 'cat data/*.csv 2> /dev/null | wc -l', '2\n'],
+    ['', 'cat rate.conf 2> /dev/null || echo default', '5\n'],
+    ["--each 'data/*.csv'", 'echo $(cat $CORPGRID_FILE) of $(cat data/*.csv | wc -l)', '1 of 2\n2 of 2\n'],
+  ])('are not absent behind a link: %s %s', async ([flags, script = '', stdout]) => {
+    const ran = await run(`corpgrid run ${flags} -- sh go.sh`, { 'project/go.sh': script });
+    expect(ran, ran.stderr).toMatchObject({ code: 0, stdout, warnings: [] });
+  });
+
+  it('are not absent from a search path', async () => {
+    const files = { 'project/a.py': 'try: from fast import K\nexcept ImportError: K = 0\nprint(K)' };
+    const ran = await run(`PYTHONPATH=${folder}/lib corpgrid run -- /usr/bin/python3 a.py`, files);
+    expect(ran, ran.stderr).toMatchObject({ code: 0, stdout: '4\n', warnings: [] });
+  });
+
+  it('cause no repair if the command does not use them', async () => {
+    const variables = `CLASSPATH=${folder}/lib CUDA_PATH=${folder}/sales LD_LIBRARY_PATH=${folder}/sales`;
+    const ran = await run(`${variables} corpgrid run -- echo 1`, {});
+    expect(ran, ran.stderr).toMatchObject({ code: 0, stdout: '1\n', trials: 0 });
+  });
+});
+
+describe('a name that is not UTF-8', () => {
+  it.for(['', 'd'])('fails a shard that lists its folder, and the advice works; ignored: "%s"', async (ignored) => {
+    const files = { 'project/d/a.txt': '1\n', 'project/go.sh': 'cat d/*.txt | wc -l', 'project/.gitignore': ignored };
+    const { shell } = await capturedHome(files, grid);
+    const ran = await shell(String.raw`git init -q; echo 3 > $'d/caf\xe9.txt'; corpgrid run -- sh go.sh`);
+    expect(ran, ran.stderr).toMatchObject({ code: 1, miss: expect.stringMatching(/not UTF-8.*Rename it.*--exclude 'd\/caf\*.txt'$/) });
+    const fixed = await shell("corpgrid run --exclude 'd/caf*.txt' -- sh go.sh");
+    expect(fixed, fixed.stderr).toMatchObject({ code: 0, stdout: '1\n' });
+  });
+
+  it('does not fail a Python program that only imports from its folder', async () => {
+    const { shell } = await capturedHome({ 'project/a.py': 'import b', 'project/b.py': 'print(1)' }, grid);
+    const ran = await shell(String.raw`mkdir $'caf\xe9'; corpgrid run -- /usr/bin/python3 a.py`);
+    expect(ran, ran.stderr).toMatchObject({ code: 0, stdout: '1\n', trials: 0 });
+  });
+});
+
+describe('a file in /tmp or a hidden folder that the command names', () => {
+  it.for([
+    'echo {index} > /tmp/out{index}.csv',
+    'mkdir -p ~/.local/share/sim; echo {index} > ~/.local/share/sim/out{index}.csv; echo done',
+  ])('is not lost, and the advice works: %s', async (script) => {
+    const { shell } = await capturedHome({}, grid);
+    const ran = await shell(`corpgrid run --array 1-2 -- sh -c '${script}'`);
+    const advice = /--capture --output '.*?'/.exec(ran.stderr)?.[0];
+    expect([ran.code, advice], ran.stderr).toEqual([1, expect.any(String)]);
+    const fixed = await shell(`corpgrid run ${advice} --array 1-2 -- sh -c '${script}' >&2; cat $(find results -name 'out?.csv' | sort)`);
+    expect(fixed, fixed.stderr).toMatchObject({ code: 0, stdout: '1\n2\n', warnings: [] });
+  });
+
+  it('may be a scratch file, a log or a cache', async () => {
+    const { shell } = await capturedHome({}, grid);
+    const script =
+      'mkdir -p ~/.sim ~/.cache; echo 1 > /tmp/a; echo 2 > ~/.sim/b; echo 3 > ~/.sim/run.log; echo 4 > ~/.cache/c; cat /tmp/a ~/.sim/b';
+    const ran = await shell(`corpgrid run -- sh -c '${script}'`);
+    expect(ran, ran.stderr).toMatchObject({ code: 0, stdout: '1\n2\n', warnings: [] });
+  });
+});
