@@ -21,7 +21,7 @@ const Likelihood = {
 };
 
 const Names = z.array(z.string()).readonly().optional();
-const Limits = z.strictObject({ trustedOnly: z.literal(true).optional(), sites: Names, pools: Names });
+const Limits = z.strictObject({ trustedOnly: z.literal(true).optional(), sites: Names, pools: Names, devices: Names });
 
 const NoteBody = z.strictObject({
   /** The id under which usage is recorded: that of the first attempt. */

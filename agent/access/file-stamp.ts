@@ -22,6 +22,8 @@ export interface WeightsQuery {
   /** The paths in the command, and those that the server shows. Both are those of the sandbox. */
   readonly named: readonly string[];
   readonly shown: readonly string[];
+  /** Where the server's program may be. Empty unless the command starts it itself. */
+  readonly programs: readonly string[];
   /** The folder of the known hashes. */
   readonly cache: string;
 }
@@ -32,6 +34,8 @@ export interface HashedWeights {
   readonly changedAt: number;
   /** A path that the server shows is among the files. */
   readonly hasShown: boolean;
+  /** There are `programs`, and none is a shell script. */
+  readonly isDirect: boolean;
 }
 
 /** Identifies a server's files, given the paths that it shows. Never rejects. */
@@ -50,7 +54,9 @@ const LISTING = `for top; do
   test ! -e "$top" || find -H "$top" -type d \\( -readable -o -prune \\) -o -printf '%p %i %s %T@ %C@\\n' || exit
 done`;
 const ABSOLUTE_PATH = /(?<![\w/.])\/[^\s"'`\\:;,()|&<>]+/g;
-const STARTS_SERVER = /^(\S*sh -c )?(exec )?(\S*\/)?(llama-server|vllm|sglang|python[\d.]* -m (vllm|sglang)[\w.]*) /;
+/** A command that starts a known server itself, without an expansion or a second command. The group is the program. */
+const STARTS_SERVER =
+  /^(?:\S*sh -c )?(?:exec )?((?:\/(?!work\/)\S*\/)?(?:llama-server|vllm|sglang|python[\d.]*(?= -m (?:vllm|sglang)))) [^$`;&|<*?]*$/;
 /** They name folders of programs. */
 const SEARCH_PATH = /(?<!\w)(PATH|LD_LIBRARY_PATH|PYTHONPATH|CUDA_HOME)=\S*/g;
 
@@ -80,7 +86,7 @@ export function watchFiles(owner: OwnerFolders, command: AttemptSpec, startedAt:
     const mayDownload = (command.process?.access?.hosts?.length ?? 0) > 0;
     // All machines get the same inputs. A start script may take weights or options from any folder of the machine.
     const hasFolders = mountsOf(owner, command).length + (owner.software?.length ?? 0) > 0;
-    const isCovered = !hasFolders || STARTS_SERVER.test(command.process?.argv?.join(' ') ?? '');
+    const isCovered = !hasFolders || hashed?.isDirect === true;
     const isWhole = isAsLoaded && isCovered && (hashed.hasShown || (shown.length > 0 && !mayDownload));
     const source = mayDownload ? undefined : first && second && first + second;
     return { source, contents: isAsLoaded ? hashed.digest : unknown, ...(!isWhole && { isPartial: true }) };
@@ -110,11 +116,14 @@ async function stampFiles(owner: OwnerFolders, command: AttemptSpec): Promise<st
 /** Rejects if a file cannot be read. */
 async function hashWeights(owner: OwnerFolders, command: AttemptSpec, shown: readonly string[]): Promise<HashedWeights> {
   const { argv = [], env = {} } = command.process ?? {};
+  const [, program] = (env['PATH'] === undefined && STARTS_SERVER.exec(argv.join(' '))) || [];
+  const folders = ['/usr', ...(owner.software ?? [])].flatMap((top) => [top, `${top}/bin`]);
   const query: WeightsQuery = {
     mounts: mountsOf(owner, command),
     software: owner.software ?? [],
     named: pathsIn([...argv, ...Object.entries(env).map((pair) => pair.join('='))].map((word) => word.replaceAll(SEARCH_PATH, ''))),
     shown,
+    programs: program === undefined ? [] : folders.map((folder) => path.resolve(folder, program)),
     cache: path.join(owner.stateFolder, 'file-hashes'),
   };
   const child = spawn(process.execPath, [HASHER], { env: {}, stdio: ['pipe', 'pipe', 'ignore'] });

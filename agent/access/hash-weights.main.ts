@@ -27,7 +27,7 @@ interface Found {
   readonly isBinary: boolean;
 }
 
-const { mounts, software, named, shown, cache } = (await json(process.stdin)) as WeightsQuery;
+const { mounts, software, named, shown, programs, cache } = (await json(process.stdin)) as WeightsQuery;
 const buffer = Buffer.alloc(4 * 1024 * 1024);
 const isWithin = (top: string, file: string): boolean => `${file}/`.startsWith(`${top}/`);
 const sha256 = (text: string): string => createHash('sha256').update(text).digest('hex');
@@ -63,19 +63,27 @@ function withFile<T>(file: string, use: (descriptor: number) => T): T {
   }
 }
 
+const isVisible = (real: string): boolean => roots.some((top) => isWithin(top, real)) || SYSTEM_FILE.test(real);
+const startOf = (real: string): string | undefined =>
+  ifPresent(() => withFile(real, (file) => buffer.toString('latin1', 0, fs.readSync(file, buffer, 0, 512, 0))));
+
+function isShellScript(name: string): boolean {
+  const real = ifPresent(() => fs.realpathSync(hostPath(name)));
+  return real !== undefined && isVisible(real) && fs.statSync(real).isFile() && /^#!(?!.*python)/.test(startOf(real) ?? '');
+}
+
 /** Without programs, because machines with equal weights may run other builds. A job has chosen `name`, so it must lead to a visible file. */
 function filesAt(name: string, above: readonly string[] = []): Found[] {
   step();
   const real = ifPresent(() => fs.realpathSync(hostPath(name)));
   if (real === undefined || above.includes(real)) return [];
-  if (!roots.some((top) => isWithin(top, real)) && !SYSTEM_FILE.test(real)) return [];
+  if (!isVisible(real)) return [];
   const stats = fs.statSync(real);
   if (stats.isDirectory()) {
     const entries = ifPresent(() => fs.readdirSync(real)) ?? [];
     return entries.flatMap((entry) => (BOOKKEEPING.test(entry) ? [] : filesAt(`${name}/${entry}`, [...above, real])));
   }
-  const start =
-    stats.isFile() && ifPresent(() => withFile(real, (file) => buffer.toString('latin1', 0, fs.readSync(file, buffer, 0, 512, 0))));
+  const start = stats.isFile() && startOf(real);
   if (typeof start !== 'string' || start.startsWith('\x7FELF') || (start.startsWith('#!') && mountOf(name) === undefined)) return [];
   return [{ name, real, isBinary: start.includes('\0') }];
 }
@@ -139,4 +147,5 @@ const files = [...new Map(weightFiles(shownFiles).map((file) => [file.name, file
 const lines = files.map(({ name, real }) => `${path.basename(name)} ${hashOf(real)}`);
 const changedAt = files.reduce((last, { name, real }) => Math.max(last, changeTimeOf(hostPath(name)), changeTimeOf(real)), 0);
 const digest = sha256(lines.sort().join('\n')).slice(0, 16);
-fs.writeSync(1, JSON.stringify({ digest, changedAt, hasShown: shownFiles.length > 0 } satisfies HashedWeights));
+const isDirect = programs.length > 0 && !programs.some(isShellScript);
+fs.writeSync(1, JSON.stringify({ digest, changedAt, isDirect, hasShown: shownFiles.length > 0 } satisfies HashedWeights));

@@ -185,38 +185,68 @@ export function startReply({ generate }: Pick<GatewayArgs, 'generate'>, options:
   const { by, found, requests, n, sink, answers, resumeState } = options;
   const refused = (why: WorkFailure): Error => new ModelRefused(why, knownContext(found));
   const reply = openReply({ choices: requests.length * n, n, sink, request: requests[0], refused });
-  requests.forEach((asked, prompt) => {
-    const request = withRevisionMarks({ ...asked, ...computedAs(options.tier) });
-    for (let choice = 0; choice < n; choice++) {
-      const index = prompt * n + choice;
-      const generation = answers[index];
-      if (generation === undefined) throw new Error('a choice has no name');
-      const seed = choiceSeed(request.sampling.seed, index);
-      const ref = generate({
-        generation,
-        model: found.model.name,
-        modelFile: found.model.sha256,
-        pool: found.pool,
-        contextSize: found.model.contextSize,
-        contextsDiffer: contextsDiffer(found),
-        work: { request: index === 0 ? request : { ...request, sampling: { ...request.sampling, seed } } },
-        usage: { tenant: by.tenant, apiKey: by.keyId },
-        pools: by.pools,
-        job: by.job,
-        modelScopes: by.models,
-        deviceLimits: by.deviceLimits,
-        sharesPrompt: choice > 0 || options.isPromptCharged === true,
-        lane: options.lane,
-        quorum: options.quorum,
-        drafts: found.settings?.drafts !== false,
-        ...waitingAs(options.tier),
-        ...(resumeState === undefined ? {} : { shown: resumeState(index) }),
-        sink: reply.sinkOf(index),
-      });
-      reply.begun(ref);
-    }
-  });
+  const marked = requests.map((asked) => withRevisionMarks({ ...asked, ...computedAs(options.tier) }));
+  function start(index: number, deviceLimits = by.deviceLimits, choiceSink = reply.sinkOf(index)): void {
+    const request = marked[Math.floor(index / n)];
+    const generation = answers[index];
+    if (request === undefined || generation === undefined) throw new Error('a choice has no name');
+    const seed = choiceSeed(request.sampling.seed, index);
+    const ref = generate({
+      generation,
+      model: found.model.name,
+      modelFile: found.model.sha256,
+      pool: found.pool,
+      contextSize: found.model.contextSize,
+      contextsDiffer: contextsDiffer(found),
+      work: { request: index === 0 ? request : { ...request, sampling: { ...request.sampling, seed } } },
+      usage: { tenant: by.tenant, apiKey: by.keyId },
+      pools: by.pools,
+      job: by.job,
+      modelScopes: by.models,
+      deviceLimits,
+      sharesPrompt: index % n > 0 || options.isPromptCharged === true,
+      lane: options.lane,
+      quorum: options.quorum,
+      drafts: found.settings?.drafts !== false,
+      ...waitingAs(options.tier),
+      ...(resumeState === undefined ? {} : { shown: resumeState(index) }),
+      sink: choiceSink,
+    });
+    reply.begun(ref);
+  }
+  function startOthers(devices?: readonly string[]): void {
+    for (let index = 1; index < requests.length * n; index++) start(index, devices && { ...by.deviceLimits, devices });
+  }
+  // Such servers may have different weights, so the one that answers the first choice answers all.
+  const keepsToOne = found.hasUnidentifiedWeights === true && found.variants?.servers.length !== 1;
+  start(0, by.deviceLimits, keepsToOne ? afterFirstOutput(reply.sinkOf(0), startOthers) : undefined);
+  if (!keepsToOne) startOthers();
   return reply;
+}
+
+/** Calls `then` once, with the generation's device, when it has its first output or has ended. */
+function afterFirstOutput(sink: GenerationSink, then: (devices: readonly string[]) => void): GenerationSink {
+  let devices: readonly string[] | null = [];
+  const noting =
+    <Args extends unknown[]>(handle: (...args: Args) => void) =>
+    (...args: Args): void => {
+      const known = devices;
+      devices = null;
+      handle(...args);
+      if (known !== null) then(known);
+    };
+  function started(device: string): void {
+    devices &&= [device];
+    sink.started(device);
+  }
+  return {
+    ...sink,
+    started,
+    text: noting(sink.text),
+    ended: noting(sink.ended),
+    failed: noting(sink.failed),
+    refused: noting(sink.refused),
+  };
 }
 
 /** The seed of one of several choices: the first has the request's own. */

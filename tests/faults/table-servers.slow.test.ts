@@ -104,3 +104,10 @@ it.each(['stopped', 'unlisted'])(
     expect(await table()).toBe(`Text,answer,error\nrow 0,${1 - used},\nrow 1,${1 - used},\n`);
   },
 );
+
+it('one upstream gives all choices of a response', async () => {
+  const { grid } = await twoServers();
+  const body = { model: 'echo', n: 8, messages: [{ role: 'user', content: 'hi' }] };
+  const replies = await Promise.all([1, 2, 3].map(() => grid.client.post('/v1/chat/completions', body)));
+  for (const { choices } of replies) expect([choices.length, new Set(choices.map(({ message }) => message.content)).size]).toEqual([8, 1]);
+});

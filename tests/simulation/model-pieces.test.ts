@@ -157,7 +157,11 @@ it.for([
   ['rerank', 'identified servers', 1],
 ] as const)('a request to %s on two %s uses %i of them', ([task, kind, used]) =>
   withSystem(async (stage) => {
-    const found = { model: { ...POOL_MODEL, size: UPSTREAM_SIZE }, isServer: kind !== 'upstreams', hasUnidentifiedWeights: kind !== 'identified servers' };
+    const found = {
+      model: { ...POOL_MODEL, size: UPSTREAM_SIZE },
+      isServer: kind !== 'upstreams',
+      hasUnidentifiedWeights: kind !== 'identified servers',
+    };
     const pool = await scene(stage, { replicas: 2, found });
     await pool.finish<unknown>(pool[task](texts(100)));
     expect(pool.total(({ computed }) => Number(computed.inputs > 0))).toBe(used);

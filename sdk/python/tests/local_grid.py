@@ -9,6 +9,7 @@ import subprocess
 import sys
 import tempfile
 import threading
+import types
 from collections.abc import Callable
 from pathlib import Path
 from typing import Any
@@ -18,6 +19,11 @@ import corpgrid._preparation
 from corpgrid._environment import Environment
 
 INLINE_BYTES = 256 * 2**10
+
+start_process = types.FunctionType(
+    (lambda *args, **options: subprocess.Popen(*args, **options)).__code__, {"__name__": "corpgrid.agent", "subprocess": subprocess}
+)
+"""A worker is not a command of the program, which would make the executor drop the workers' caches."""
 
 
 def files_in(data: bytes) -> dict[str, bytes]:
@@ -59,7 +65,7 @@ class LocalGrid:
         command = ["sh", "-c", 'exec "$0" -m corpgrid._worker "$@" 3<&0 4>&1 >&2', sys.executable, *spec["run"]]
         path = os.pathsep.join([str(work), str(work / ".packages"), str(Path(corpgrid.__file__).parent.parent)])
         env = {"TMP": tempfile.mkdtemp(dir=self._folder.name), **spec["env"], "PYTHONPATH": path, "CORPGRID_WORKER": "1"}
-        worker = subprocess.Popen(command, cwd=work, env=env, stdin=subprocess.PIPE, stdout=subprocess.PIPE)
+        worker = start_process(command, cwd=work, env=env, stdin=subprocess.PIPE, stdout=subprocess.PIPE)
         self._reply_of(worker)
         return worker
 

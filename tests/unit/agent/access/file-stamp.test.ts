@@ -48,8 +48,13 @@ describe.runIf(process.platform === 'linux')('the stamp of a server’s files', 
     [['vllm', 'serve', 'publisher/model'], ['publisher/model'], ['hub.example'], true],
     [['sh', 'start.sh'], ['/data/models/m/weights'], [], true],
     [['llama-server', '-m', 'x'], [], [], true],
+    [['./llama-server', '-m', 'input'], ['input'], [], true],
+    [['sh', '-c', 'llama-server -m input $(cat /data/models/*.args)'], ['input'], [], true],
+    [['/data/models/llama-server', '-m', 'input'], ['input'], [], true],
+    [['sglang', '-m', 'input'], ['input'], [], true],
   ])('of %j, which shows %j and may reach %j, is partial: %s', async (argv, shown, hosts, isPartial) => {
-    const { start } = await machine();
+    const { start, write } = await machine();
+    await write({ 'v1/llama-server': '#!/bin/sh\n', 'software/bin/sglang': '#!/bin/sh\n', 'software/bin/vllm': '#!/bin/python3\n' });
     expect((await start({ argv }, hosts)(shown)).isPartial === true).toBe(isPartial);
   });
 
