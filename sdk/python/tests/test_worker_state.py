@@ -763,3 +763,36 @@ def test_an_import_does_not_show_a_warning_again(tmp_path: Path) -> None:
                 print(*pool.map(careful, ["colorsys", "graphlib", "sched"]))
     """
     assert run(tmp_path, script) == ["1 1 1"]
+
+
+def test_the_handlers_of_the_top_work_as_in_a_pool(tmp_path: Path) -> None:
+    script = """
+        import logging
+        class Collect(logging.Handler):
+            def emit(self, record): items.append(record.getMessage())
+        items = []
+        logging.basicConfig(handlers=[console := logging.StreamHandler(sys.stdout), Collect(), logging.FileHandler("run.log")])
+        def work():
+            console.setLevel(logging.ERROR)
+            (file := logging.root.handlers[2]).setFormatter(logging.Formatter("call: %(message)s"))
+            logging.warning("odd row")
+            logging.root.removeHandler(file)
+            logging.warning("next")
+            return items
+        if __name__ == "__main__":
+            with grid(2) as pool:
+                print(pool.submit(work).result(), items)
+    """
+    assert run(tmp_path, script) == ["['odd row', 'next'] []"]
+
+
+def test_variables_that_the_program_sets_travel_and_a_manager_is_refused(tmp_path: Path) -> None:
+    script = """
+        import multiprocessing
+        if __name__ == "__main__":
+            os.environ.update(MPLBACKEND="svg", PIP_SIZE="0.0001", XDG_DATA_HOME="data")
+            with grid(2) as pool, multiprocessing.Manager() as manager:
+                print(*pool.map(os.getenv, ["MPLBACKEND", "PIP_SIZE", "XDG_DATA_HOME"]))
+                print("Return the values" in str(pool.submit(len, manager.dict()).exception()))
+    """
+    assert run(tmp_path, script) == ["svg 0.0001 data", "True"]

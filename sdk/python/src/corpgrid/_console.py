@@ -72,6 +72,17 @@ def _exact_fields(name: str, value: Any, message: str) -> dict[str, Any]:
     return {"msg": template, "args": args} if is_same else {}
 
 
+def _emit(handler: logging.Handler, record: logging.LogRecord, text: object) -> None:
+    """`text` is the record in the format that a call has chosen."""
+    formatter = handler.formatter
+    if type(text) is str:
+        handler.formatter, record.msg, record.exc_text, record.stack_info = logging.Formatter(), printable(text), None, None
+    try:
+        handler.emit(record)
+    finally:
+        handler.formatter = formatter
+
+
 def _handle(line: str) -> bool:
     """Returns False if it is no log record. Another machine has written it, so it gives only plain values, and replaces no method."""
     from ._decode import decode  # It imports this module.
@@ -88,7 +99,7 @@ def _handle(line: str) -> bool:
         for at, handler in enumerate(getattr(logger, "handlers", ())):
             if sent.get("only") == at:  # Its filters have run on the worker.
                 with handler.lock or contextlib.nullcontext():
-                    handler.emit(record)
+                    _emit(handler, record, sent.get("text"))
             elif "only" not in sent and at not in sent.get("skip", ()) and record.levelno >= handler.level:
                 handler.handle(record)
     except Exception:

@@ -223,6 +223,8 @@ class Pickler(cloudpickle.Pickler):  # type: ignore[misc]
         if issubclass(kind, concurrent.futures.Future):
             return self._reduce_future(value)
         package = str(kind.__module__).partition(".")[0]
+        if package == "multiprocessing" and hasattr(value, "_callmethod"):
+            raise pickle.PicklingError("A worker cannot reach a multiprocessing.Manager. Return the values from the call instead")
         if package == "numpy" and kind.__name__ in ("ndarray", "memmap"):
             return self._reduce_mapped(value) if value.base is not None and _is_mapped(value) else NotImplemented
         if package in ("random", "numpy", "mpmath"):

@@ -11,16 +11,17 @@ from collections.abc import Collection
 from pathlib import Path
 
 from .._file_patterns import shared_pattern
-from .._worker.messages import LoggerSetting, filter_names
+from .._worker.messages import LoggerSetting, handler_setting
 from .secrets import is_secret_variable
 from .top import INHERITED
 
 _OF_THIS_PYTHON = re.compile(
-    r"PATH|HOME|SHELL|(PYTEST|PYDEVD|PYCHARM|PYENV|_?CONDA|VIRTUAL_ENV|UV_|PIP_|DYLD_|XDG_|KMP_)\w*|MPLBACKEND|TZDIR|\w*SSL_CERT_(FILE|DIR)"
+    r"SHELL|(PYDEVD|PYCHARM|PYENV|_?CONDA|VIRTUAL_ENV|UV_|PIP_|DYLD_|XDG_)\w*|MPLBACKEND|TZDIR|\w*SSL_CERT_(FILE|DIR)"
     r"|PYTHON([A-Z0-9]+|_(GIL|JIT|CPU_COUNT|FROZEN_MODULES|COLORS|HISTORY))|LD_(LIBRARY_PATH|PRELOAD|AUDIT|DEBUG|RUN_PATH)|\w+_CA_(BUNDLE|CERTS)"
     r"|LANG|LANGUAGE|LC_(ALL|ADDRESS|COLLATE|CTYPE|IDENTIFICATION|MEASUREMENT|MESSAGES|MONETARY|NAME|NUMERIC|PAPER|TELEPHONE|TIME)"
 )
-"""A worker has its own Python, home and locale."""
+"""A worker has its own Python, home and locale, unless the program sets these itself."""
+_NEVER_SENT = re.compile(r"PATH|HOME|PYTHON(PATH|HOME)|(PYTEST|KMP)_\w+")
 
 
 def loggers() -> list[logging.Logger]:
@@ -36,8 +37,8 @@ def logger_settings() -> list[LoggerSetting]:
         if handlers or logger.level != (logging.WARNING if is_root else logging.NOTSET) or not logger.propagate or logger.disabled:
             level = min((each.level for each in handlers), default=None)
             is_stdout = any(getattr(each, "stream", None) is sys.stdout for each in handlers)
-            name, filters = "" if is_root else logger.name, [*map(filter_names, logger.handlers)]
-            settings.append(LoggerSetting(name, logger.level, logger.propagate, logger.disabled, level, is_stdout, filters))
+            name, described = "" if is_root else logger.name, [*map(handler_setting, logger.handlers)]
+            settings.append(LoggerSetting(name, logger.level, logger.propagate, logger.disabled, level, is_stdout, described))
     return settings
 
 
@@ -47,8 +48,8 @@ def variables(given: Collection[str]) -> dict[str, str | bool]:
 
     def is_sent(name: str, value: str) -> bool:
         is_of_machine = shared_pattern("machineVariable").search(name) or shared_pattern("machineAssignment").search(f"{name}={value}")
-        is_inherited = INHERITED.get(name) == value and (is_of_machine or re.fullmatch(r"COLUMNS|LINES|\w+_THREADS", name))
-        return not (name in given or is_inherited or _OF_THIS_PYTHON.fullmatch(name) or value.startswith(prefix))
+        is_own = is_of_machine or _OF_THIS_PYTHON.fullmatch(name) or re.fullmatch(r"COLUMNS|LINES|\w+_THREADS", name)
+        return not (name in given or (is_own and INHERITED.get(name) == value) or _NEVER_SENT.fullmatch(name) or value.startswith(prefix))
 
     found = {**os.environ, "TZ": _time_zone()}
     sent: dict[str, str | bool] = {

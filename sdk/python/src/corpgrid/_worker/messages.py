@@ -11,6 +11,7 @@ from __future__ import annotations
 import enum
 import stat
 import struct
+import sys
 from collections.abc import Sequence
 from typing import Any, NamedTuple
 
@@ -141,6 +142,14 @@ class Change(NamedTuple):
     is_in_place: bool
 
 
+class HandlerSetting(NamedTuple):
+    kind: str
+    filters: Sequence[str]
+    level: int
+    output: str
+    """The stream and format of one that can run on a worker, because it prints or has a class of the script. Else empty."""
+
+
 class LoggerSetting(NamedTuple):
     name: str
     level: int
@@ -150,12 +159,16 @@ class LoggerSetting(NamedTuple):
     """The lowest level of its handlers; None if it has none."""
     is_stdout: bool
     """Its records must keep their order with printed text."""
-    filters: Sequence[Sequence[str]] = ()
-    """The `filter_names` of each handler."""
+    handlers: Sequence[HandlerSetting] = ()
 
 
-def filter_names(handler: Any) -> list[str]:
-    return [getattr(each, "__qualname__", type(each).__qualname__) for each in handler.filters]
+def handler_setting(handler: Any) -> HandlerSetting:
+    kind, stream = type(handler), getattr(handler, "stream", None)
+    console = "stdout" if stream is sys.stdout else "stderr" if stream is sys.stderr else ""
+    is_of_script = kind.__module__ in ("__main__", "__mp_main__") and stream is None and not hasattr(handler, "baseFilename")
+    formats = [type(handler.formatter).__qualname__, *(getattr(handler.formatter, name, None) for name in ("_fmt", "datefmt"))]
+    filters = [getattr(each, "__qualname__", type(each).__qualname__) for each in handler.filters]
+    return HandlerSetting(kind.__qualname__, filters, handler.level, repr((console, formats)) if console or is_of_script else "")
 
 
 LOG_RECORD = '\x1e{"logger": '

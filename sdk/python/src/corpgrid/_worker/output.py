@@ -5,7 +5,6 @@ and the process of the calls passes on the rest. Windows has only one process, s
 """
 
 import contextlib
-import copy
 import io
 import json
 import logging
@@ -20,7 +19,7 @@ from collections.abc import Iterator, Sequence
 from typing import Any
 
 from .encode import encode
-from .messages import LOG_RECORD, LoggerSetting, filter_names
+from .messages import LOG_RECORD, LoggerSetting, handler_setting
 from .module_values import ATOMS
 from .paths import client_text
 from .system import c_library, locked
@@ -147,27 +146,34 @@ class Output:
 class ClientHandlers(logging.Handler):
     """Passes records to the handlers that one logger has on the client."""
 
-    def __init__(self, setting: LoggerSetting, own: Sequence[logging.Handler]) -> None:
-        """`own` are those that the top has made here. Their filters may read the state of a call, so they run here."""
+    def __init__(self, setting: LoggerSetting) -> None:
         super().__init__(setting.handler_level or 0)
+        self.skipped: list[int] = []
+        """The places of those that have a copy here."""
         self._logger = setting.name
         self._stream: Any = sys.stdout if setting.is_stdout else sys.stderr
-        self._handlers = [
-            own[at] if names and at < len(own) and filter_names(own[at]) == names else None for at, names in enumerate(setting.filters)
-        ]
-        self._has_filters = any(setting.filters)
+        self._has_filters = any(each.filters for each in setting.handlers)
 
     def emit(self, record: logging.LogRecord) -> None:
         try:
-            if None in self._handlers or not self._handlers:
-                self._send(record, "skip", [at for at, each in enumerate(self._handlers) if each])
-            for at, handler in enumerate(self._handlers):
-                if handler and record.levelno >= handler.level and (verdict := handler.filter(own := copy.copy(record))):
-                    self._send(verdict if isinstance(verdict, logging.LogRecord) else own, "only", at)
+            self._send(record, "skip", self.skipped)
         except Exception:
             self.handleError(record)
 
-    def _send(self, record: logging.LogRecord, selection: str, handlers: object) -> None:
+    def redirect(self, handler: logging.Handler, at: int) -> None:
+        """The copy still filters its records here, and formats them if a call gives it another formatter."""
+        formatter = handler.formatter
+
+        def emit(record: logging.LogRecord) -> None:
+            try:
+                text = None if handler.formatter is formatter else handler.format(record)
+                self._send(record, "only", at, text)
+            except Exception:
+                handler.handleError(record)
+
+        vars(handler)["emit"] = emit
+
+    def _send(self, record: logging.LogRecord, selection: str, handlers: object, formatted: str | None = None) -> None:
         trace = logging.Formatter().formatException(record.exc_info) if record.exc_info else record.exc_text
         fields = {**vars(record), "msg": record.getMessage(), "exc_text": trace, "args": None, "exc_info": None}
         exact = {name: value for name, value in fields.items() if type(value) not in ATOMS}
@@ -176,5 +182,23 @@ class ClientHandlers(logging.Handler):
         for name, value in exact.items():
             with contextlib.suppress(Exception):  # Its text remains.
                 data[name] = encode(value, 2**16).decode("latin-1")
-        text = json.dumps({"logger": self._logger, selection: handlers, "record": fields, "data": data}, default=str, skipkeys=True)
+        sent = {"logger": self._logger, selection: handlers, "record": fields, "data": data, "text": formatted}
+        text = json.dumps(sent, default=str, skipkeys=True)
         self._stream.write(f"{LOG_RECORD[0]}{text}\n")
+
+
+def handlers_for(setting: LoggerSetting, own: Sequence[logging.Handler]) -> list[logging.Handler]:
+    """`own` are those that the top has made here. One that the client still has stays, so that a call can read and change it."""
+    client, kept = ClientHandlers(setting), []
+    for at, handler in enumerate(own):
+        here, there = handler_setting(handler), setting.handlers[at] if at < len(setting.handlers) else None
+        # A call may read what it has logged into memory.
+        if type(getattr(handler, "stream", None)) is io.StringIO:
+            kept.append(handler)
+        elif there is not None and (here.kind, here.filters) == (there.kind, there.filters):
+            kept.append(handler)
+            client.skipped.append(at)
+            handler.setLevel(there.level)
+            if not here.output or here.output != there.output:
+                client.redirect(handler, at)
+    return [*kept, client] if setting.handler_level is not None and len(client.skipped) < len(setting.handlers) else kept

@@ -4,7 +4,6 @@ import builtins
 import contextlib
 import functools
 import importlib
-import io
 import logging
 import os
 import sys
@@ -16,7 +15,7 @@ from typing import Any
 from .libraries import LIBRARIES
 from .messages import Change, LoggerSetting, Settings, State, portable_filter
 from .module_values import ABSENT, assign_part, can_be_refilled, part_of, refill
-from .output import ClientHandlers
+from .output import ClientHandlers, handlers_for
 from .paths import in_mirror, to_worker
 from .seeds import ImportsKeepSeeds
 from .unpickling import load_bytes
@@ -133,10 +132,8 @@ class AppliedSettings:
             # A logger that is new to the client's settings has the handlers of the top and of imports, which the client has too.
             is_replaced = each.name not in known and each.handler_level is not None
             own = self._replaced.setdefault(each.name, logger.handlers) if is_replaced else self._replaced.get(each.name, [])
-            others = [handler for handler in logger.handlers if not isinstance(handler, ClientHandlers)]
-            # A call may read what it has logged into memory.
-            others = [handler for handler in others if not is_replaced or type(getattr(handler, "stream", None)) is io.StringIO]
-            logger.handlers = others if each.handler_level is None else [*others, ClientHandlers(each, own)]
+            others = [handler for handler in logger.handlers if not isinstance(handler, ClientHandlers) and handler not in own]
+            logger.handlers = [*others, *handlers_for(each, own)]
         self._handled = [logging.getLogger(each.name) for each in settings.loggers if each.handler_level is not None]
 
 
