@@ -4,6 +4,7 @@ import path from 'node:path';
 import { expect, it } from 'vitest';
 
 import { echoUpstream } from '#tests/support/echo-upstream.ts';
+import { json, scriptedHttp } from '#tests/support/scripted-http.ts';
 import { userFolder } from '#tests/support/user-folder.ts';
 import { waitUntil } from '#tests/support/wait-until.ts';
 
@@ -110,4 +111,24 @@ it('one upstream gives all choices of a response', async () => {
   const body = { model: 'echo', n: 8, messages: [{ role: 'user', content: 'hi' }] };
   const replies = await Promise.all([1, 2, 3].map(() => grid.client.post('/v1/chat/completions', body)));
   for (const { choices } of replies) expect([choices.length, new Set(choices.map(({ message }) => message.content)).size]).toEqual([8, 1]);
+});
+
+it('only the servers with the largest context truncate texts', async () => {
+  const servers = await Promise.all(
+    [512, 256].map((context) =>
+      scriptedHttp({
+        '/v1/models': json({ data: [{ id: 'encoder', owned_by: 'vllm', max_model_len: context }] }),
+        '/v1/embeddings': json({ data: [{ index: 0, embedding: context === 512 ? [1, 0] : [0, 1] }], usage: { prompt_tokens: 1 } }),
+      }),
+    ),
+  );
+  const grid = await startTestGrid();
+  await Promise.all(servers.map(({ url }, at) => grid.startAgent(`pc${at}`, { more: ['--upstream', `${url}/v1`] })));
+  await waitUntil('both machines offer the model', async () => (await grid.client.models())[0]?.replicas.length === 2);
+  await grid.client.configureModel('encoder', { kind: 'embeddings' });
+  const { corpgrid, folder } = await userFolder(grid, { 'in.csv': tableOf(60) });
+  const run = await corpgrid(...COMMAND.with(3, 'encoder'), '--truncate', '--all-servers');
+  expect(run, run.stderr).toMatchObject({ code: 0 });
+  expect((await readFile(path.join(folder, 'out.csv'), 'utf8')).match(/\[1,0\]/g)).toHaveLength(60);
+  expect(servers[1].calls.filter(({ body }) => JSON.stringify(body ?? '').includes('row '))).toEqual([]);
 });

@@ -1,5 +1,6 @@
 import { ASK } from '#actors/ask-deadlines.ts';
 import type { Lane } from '#actors/generation/generation-args.ts';
+import { knownContext } from '#actors/model-pool/found-models.ts';
 import type { Principal } from '#actors/tenant/tenant.protocol.ts';
 import { isInScope } from '#contract/api/access.ts';
 import { MIB } from '#contract/primitives.ts';
@@ -175,6 +176,9 @@ export class LineRunner {
     // The settings apply at the start, but the file may be replaced while the line waits.
     const after = answer.status === 200 ? await this.#find(model) : null;
     const fingerprints = new Set([before, after].flatMap((found) => (found ? fingerprintOf(found) : [])));
+    const [planned, actual] = [Number(running.batch.metadata?.['truncated_at']), before && knownContext(before)];
+    // A table's texts are all truncated at one length, although its largest server may have left.
+    if (planned > 0 && actual && actual !== planned) fingerprints.add(`context ${actual}`);
     return await running.guard.step(async () => {
       if (running.stopped) return 0;
       if (answer.status === 200) running.models.add(model);
