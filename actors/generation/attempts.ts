@@ -1,4 +1,5 @@
 import { hideModels } from '#contract/inference/hidden-models.ts';
+import type { ModelTask } from '#contract/inference/model-task.ts';
 import type { ModelPoolRef } from '#actors/model-pool/model-pool.protocol.ts';
 import type { AnyRef } from '#runtime/actor/ref.ts';
 import type { GridError } from '#runtime/errors.ts';
@@ -13,6 +14,8 @@ import type { AttemptState, Generation } from './generation.ts';
 
 /** An agent gives a server up after five minutes of silence. A request that has waited for most of that time may be the cause. */
 const HANG_MS = 240_000;
+
+const withoutTruncation = (task: ModelTask): ModelTask => ('truncation' in task ? { ...task, truncation: undefined } : task);
 
 type Replica = Pick<GenerationAttempt, 'device' | 'ref' | 'pool'>;
 
@@ -211,14 +214,17 @@ export class Attempts {
     const { log, args, context } = generation;
     this.#enterGenerating(id, context.clock.wall(), replica);
     // An audit is one device's opinion, so the results of an earlier device do not count.
-    if (generation.isAudit) log.values = 0;
+    if (generation.isAudit || args.restartsValues === true) log.values = 0;
     args.sink.started(replica.device);
     const { work } = generation;
     const scope = { tenant: args.tenant ?? args.usage.tenant, pools: args.pools };
     const order = { generation: id, model: args.model, ...scope, owner: context.self, ...(this.#followsHang && { followsHang: true }) };
     const admission =
       'task' in work
-        ? replica.ref.compute({ ...order, task: work.task })
+        ? replica.ref.compute({
+            ...order,
+            task: args.wholeTextsOn?.includes(replica.device) ? withoutTruncation(work.task) : work.task,
+          })
         : replica.ref.generate({
             ...order,
             request: requestAt(work.request, log.tokens, log.textLength),

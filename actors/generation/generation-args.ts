@@ -34,6 +34,10 @@ export interface GenerationArgs {
   readonly contextSize?: number;
   /** Some replicas have a smaller context than others. */
   readonly contextsDiffer?: boolean;
+  /** These devices would truncate a text to less than was asked for, so they must refuse one that is too long. */
+  readonly wholeTextsOn?: readonly string[] | undefined;
+  /** The replicas may have different weights, so a task that moves computes all its values again. */
+  readonly restartsValues?: boolean | undefined;
   readonly usage: { readonly tenant: string; readonly apiKey: string };
   /** The tenant of the prompt, if another tenant pays for it. */
   readonly tenant?: string;

@@ -347,6 +347,7 @@ export interface OfferedModel extends ModelRow, ServerAbilities<true> {
 export interface ModelServer {
   readonly device: string;
   readonly origin: string;
+  /** 0 if it is unknown. */
   readonly contextSize: number;
   readonly sequences: number;
 }

@@ -17,7 +17,7 @@ export function variantsOf(offered: readonly (OfferedModel & { readonly device: 
       weights: weights === undefined ? [] : [weights],
       hasUnknownContext: isContextAssumed === true,
       upstreams: Number(replica === undefined),
-      servers: [{ device, origin: originOn(device) ?? device, contextSize, sequences }],
+      servers: [{ device, origin: originOn(device) ?? device, contextSize: isContextAssumed ? 0 : contextSize, sequences }],
     })),
   );
 }
@@ -42,4 +42,11 @@ export function withLargestContext(found: FoundModel): FoundModel {
 
 export function contextsDiffer({ variants }: FoundModel): boolean {
   return variants !== undefined && variants.contextSizes.length + Number(variants.hasUnknownContext) > 1;
+}
+
+/** The devices whose context is below this many tokens, or else may be below the model's. */
+export function smallerServersOf(found: FoundModel, tokens: number | undefined): string[] {
+  const needed = Math.min(tokens ?? Infinity, found.model.contextSize);
+  const servers = contextsDiffer(found) ? (found.variants?.servers ?? []) : [];
+  return servers.flatMap(({ device, contextSize }) => (contextSize < needed && (contextSize > 0 || tokens === undefined) ? device : []));
 }

@@ -99,6 +99,7 @@ export function openReply({ choices, n, sink, request, refused }: OpenReplyOptio
   const drafts = { proposed: 0, accepted: 0 };
   let failure: { readonly error: unknown } | null = null;
   let isRefused = false;
+  let isCancelled = false;
   let isUnanswered = false;
   let signs: ServerSigns | undefined;
   const checked = request !== undefined && hasSchemas(request) && request;
@@ -155,11 +156,12 @@ export function openReply({ choices, n, sink, request, refused }: OpenReplyOptio
   return {
     over: promise,
     cancel() {
+      isCancelled = true;
       for (const ref of refs) ref.cancel();
     },
     begun(ref) {
       refs.push(ref);
-      if (failure !== null) stop(ref);
+      if (failure !== null || isCancelled) stop(ref);
     },
     sinkOf(index) {
       const reasoning = new ReasoningTokens();
@@ -214,12 +216,14 @@ export function startReply({ generate }: Pick<GatewayArgs, 'generate'>, options:
     });
     reply.begun(ref);
   }
+  // Such servers may have different weights, so the one that answers the longest prompt first answers all choices.
+  const keepsToOne = found.hasUnidentifiedWeights === true && (found.isServer === true || found.variants?.servers.length !== 1);
+  const lengths = keepsToOne ? requests.map(({ prompt }) => prompt?.length ?? 0) : [0];
+  const first = n * lengths.indexOf(Math.max(...lengths));
   function startOthers(devices?: readonly string[]): void {
-    for (let index = 1; index < requests.length * n; index++) start(index, devices && { ...by.deviceLimits, devices });
+    for (let index = 0; index < requests.length * n; index++) if (index !== first) start(index, devices && { ...by.deviceLimits, devices });
   }
-  // Such servers may have different weights, so the one that answers the first choice answers all.
-  const keepsToOne = found.hasUnidentifiedWeights === true && found.variants?.servers.length !== 1;
-  start(0, by.deviceLimits, keepsToOne ? afterFirstOutput(reply.sinkOf(0), startOthers) : undefined);
+  start(first, by.deviceLimits, keepsToOne ? afterFirstOutput(reply.sinkOf(first), startOthers) : undefined);
   if (!keepsToOne) startOthers();
   return reply;
 }

@@ -116,6 +116,7 @@ export class TaskPieces {
       piece: place,
       sink: {
         started: (device) => {
+          if (this.#shared.restartsValues === true) piece.values.length = 0;
           this.#end.device ??= device;
           this.#work.started?.();
           if (startedAt === undefined && rest > 0 && this.#end.failure === undefined) this.#start(to);

@@ -1,9 +1,8 @@
 import { z } from 'zod';
 
 import type { FoundModel } from '#actors/model-pool/model-pool.protocol.ts';
-import { contextsDiffer } from '#actors/model-pool/server-variants.ts';
+import { contextsDiffer, smallerServersOf } from '#actors/model-pool/server-variants.ts';
 import type { GenerationRequest } from '#contract/inference/generation.ts';
-import type { DeviceLimits } from '#contract/inference/model-settings.ts';
 import type { ModelTask } from '#contract/inference/model-task.ts';
 
 import type { HttpReply } from './dialect.ts';
@@ -37,13 +36,6 @@ const Undecided = z
   .partial()
   .transform((body) => ((body.truncation_side ?? body.truncation_direction)?.toLowerCase() === 'left' ? 'start' : 'end'));
 
-/** A server with less than the model's context would truncate a text that fits. */
-function limitsFor(task: ModelTask, found: FoundModel, given: DeviceLimits | undefined): DeviceLimits | undefined {
-  if (!('truncation' in task && task.truncation && contextsDiffer(found))) return given;
-  const largest = found.variants?.servers.filter(({ contextSize }) => contextSize >= found.model.contextSize) ?? [];
-  return { ...given, devices: largest.map(({ device }) => device).filter((device) => given?.devices?.includes(device) ?? true) };
-}
-
 /** @throws as `admitToModel` */
 export async function startTask(context: InferenceContext, call: EndpointCall, asked: Task): Promise<Whole> {
   const named = typeof asked.model === 'string' ? await requireModel(context, call.by, asked.model) : asked.model;
@@ -64,11 +56,13 @@ export async function startTask(context: InferenceContext, call: EndpointCall, a
     modelFile: found.model.sha256,
     pool: found.pool,
     contextsDiffer: contextsDiffer(found),
+    wholeTextsOn: smallerServersOf(found, 'truncation' in task.task ? task.task.truncation?.maxTokens : undefined),
+    restartsValues: found.hasUnidentifiedWeights,
     usage: { tenant: call.by.tenant, apiKey: call.by.keyId },
     pools: call.by.pools,
     job: call.by.job,
     modelScopes: call.by.models,
-    deviceLimits: limitsFor(task.task, found, call.by.deviceLimits),
+    deviceLimits: call.by.deviceLimits,
     ...waitingAs(tier),
   });
   return {

@@ -4,7 +4,7 @@ import path from 'node:path';
 import { expect, it } from 'vitest';
 
 import { echoUpstream } from '#tests/support/echo-upstream.ts';
-import { json, scriptedHttp } from '#tests/support/scripted-http.ts';
+import { json, type Reply, scriptedHttp } from '#tests/support/scripted-http.ts';
 import { userFolder } from '#tests/support/user-folder.ts';
 import { waitUntil } from '#tests/support/wait-until.ts';
 
@@ -113,12 +113,21 @@ it('one upstream gives all choices of a response', async () => {
   for (const { choices } of replies) expect([choices.length, new Set(choices.map(({ message }) => message.content)).size]).toEqual([8, 1]);
 });
 
-it('only the servers with the largest context truncate texts', async () => {
+it('only the server with the largest context truncates a text, and it gives all vectors of that request', async () => {
+  const embed =
+    (context: number): Reply =>
+    (response, call) => {
+      const { input, truncate_prompt_tokens: truncates } = call.body as { input: string[]; truncate_prompt_tokens?: number };
+      const data = [input].flat().map((_, index) => ({ index, embedding: context === 512 ? [1, 0] : [0, 1] }));
+      const fits = truncates !== undefined || [input].flat().every(({ length }) => length <= context);
+      const refusal = json({ error: { message: `This model's maximum context length is ${context} tokens.` } }, 400);
+      (fits ? json({ data, usage: { prompt_tokens: 1 } }) : refusal)(response, call);
+    };
   const servers = await Promise.all(
     [512, 256].map((context) =>
       scriptedHttp({
         '/v1/models': json({ data: [{ id: 'encoder', owned_by: 'vllm', max_model_len: context }] }),
-        '/v1/embeddings': json({ data: [{ index: 0, embedding: context === 512 ? [1, 0] : [0, 1] }], usage: { prompt_tokens: 1 } }),
+        '/v1/embeddings': embed(context),
       }),
     ),
   );
@@ -126,9 +135,18 @@ it('only the servers with the largest context truncate texts', async () => {
   await Promise.all(servers.map(({ url }, at) => grid.startAgent(`pc${at}`, { more: ['--upstream', `${url}/v1`] })));
   await waitUntil('both machines offer the model', async () => (await grid.client.models())[0]?.replicas.length === 2);
   await grid.client.configureModel('encoder', { kind: 'embeddings' });
-  const { corpgrid, folder } = await userFolder(grid, { 'in.csv': tableOf(60) });
-  const run = await corpgrid(...COMMAND.with(3, 'encoder'), '--truncate', '--all-servers');
-  expect(run, run.stderr).toMatchObject({ code: 0 });
-  expect((await readFile(path.join(folder, 'out.csv'), 'utf8')).match(/\[1,0\]/g)).toHaveLength(60);
-  expect(servers[1].calls.filter(({ body }) => JSON.stringify(body ?? '').includes('row '))).toEqual([]);
+  const body = { model: 'encoder', truncate: true, input: [...Array.from({ length: 40 }, () => 'short'), 'x'.repeat(300)] };
+  await waitUntil('the smaller server has had a request', async () => {
+    for (const { data } of await Promise.all([1, 2, 3, 4].map(() => grid.client.post('/v1/embeddings', body))))
+      expect(data.map(({ embedding }) => embedding)).toEqual(body.input.map(() => [1, 0]));
+    return servers[1].calls.some((call) => JSON.stringify(call.body ?? '').includes('xxx'));
+  });
+  // Any server can truncate to fewer tokens than it takes.
+  servers[1].calls.length = 0;
+  await waitUntil('the smaller server has truncated a text', async () => {
+    await Promise.all(
+      [1, 2, 3, 4].map(() => grid.client.post('/v1/embeddings', { model: 'encoder', input: 'x', truncate_prompt_tokens: 100 })),
+    );
+    return servers[1].calls.some((call) => JSON.stringify(call.body ?? '').includes('"truncate_prompt_tokens":100'));
+  });
 });

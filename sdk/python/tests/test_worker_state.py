@@ -796,3 +796,25 @@ def test_variables_that_the_program_sets_travel_and_a_manager_is_refused(tmp_pat
                 print("Return the values" in str(pool.submit(len, manager.dict()).exception()))
     """
     assert run(tmp_path, script) == ["svg 0.0001 data", "True"]
+
+
+def test_a_stream_that_logs_and_a_nested_pool_lose_no_record(tmp_path: Path, capfd: pytest.CaptureFixture[str]) -> None:
+    script = """
+        import logging, multiprocessing
+        logging.basicConfig(handlers=[logging.FileHandler("run.log"), logging.StreamHandler()])
+        class Writer:
+            def write(self, text): logging.warning(text)
+            def flush(self): pass
+        def work():
+            with multiprocessing.get_context("spawn").Pool(1) as pool:
+                pool.apply(logging.error, ["nested"])
+            logging.error("own")
+            return "done"
+        sys.stderr = Writer()
+        if __name__ == "__main__":
+            with grid(2) as pool:
+                print(pool.submit(work).result())
+    """
+    assert run(tmp_path, script) == ["done"]
+    logged = capfd.readouterr().err  # The local grid's log has the records as they are sent.
+    assert ("ERROR:root:nested" in logged, logged.count('"msg": "own"')) == (True, 2)

@@ -18,8 +18,8 @@ export interface ServerChoice {
   readonly origin: string;
   readonly devices: readonly string[] | undefined;
   readonly hasOthers: boolean;
-  /** Another origin has the largest context. */
-  readonly isSmaller: boolean;
+  /** The origin for a line that is too long here. */
+  readonly larger: string | undefined;
 }
 
 /** Undefined unless a server has answered. @param lookups the model before and after the request */
@@ -55,7 +55,6 @@ export class OneServer {
   readonly #failingLines = new Set<number>();
   #origin: string | undefined;
   #failingSince: number | undefined;
-  #isTooSmall = false;
 
   constructor(running: RunningBatch, clock: Host['clock']) {
     this.#running = running;
@@ -68,26 +67,29 @@ export class OneServer {
   choose(servers: readonly ModelServer[]): ServerChoice | undefined {
     if (this.#named === undefined) return undefined;
     if (!servers.some((server) => hasOrigin(server, this.#origin))) this.#failingSince ??= this.#clock.wall();
-    if (this.#origin === undefined || this.#isTooSmall || this.#isGivenUp) {
+    if (this.#origin === undefined || this.#isGivenUp) {
       if (this.#origin !== undefined) this.#left.add(this.#origin);
       this.#origin = servers.find(({ origin }) => !this.#left.has(origin))?.origin;
       this.#failingSince = undefined;
-      this.#isTooSmall = false;
     }
     const origin = this.#origin;
     if (origin === undefined || servers.length === 0) return undefined;
     const devices = servers.flatMap((server) => (hasOrigin(server, origin) ? server.device : []));
     const hasOthers = devices.length < servers.length;
-    const isSmaller = servers.every((server) => !hasOrigin(server, origin) || server.contextSize < (servers[0]?.contextSize ?? 0));
+    const context = servers.find((server) => hasOrigin(server, origin))?.contextSize ?? 0;
+    const other = servers.find(
+      (server) => server.contextSize > context && !this.#left.has(server.origin) && !this.#left.has(server.device),
+    );
+    const larger = other?.origin === HASHED_ORIGIN ? other.device : other?.origin;
     // Without a list, the pool may start further replicas.
-    return { origin, hasOthers, isSmaller, devices: origin === HASHED_ORIGIN && !hasOthers ? undefined : devices };
+    return { origin, hasOthers, larger, devices: origin === HASHED_ORIGIN && !hasOthers ? undefined : devices };
   }
 
   /** Returns whether the line should wait for another server. One that refuses only a few lines is left only if that repeats no answers. */
   refused(choice: ServerChoice | undefined, line: number, { status, body, limitedMs }: LineResponse): boolean {
     const { code } = errorIn(body);
-    if (code === 'context_length_exceeded' && choice?.isSmaller === true) {
-      if (choice.origin === this.#origin) this.#isTooSmall = true;
+    if (code === 'context_length_exceeded' && choice?.larger !== undefined) {
+      if (choice.origin === this.#origin) [this.#origin, this.#failingSince] = [choice.larger, undefined];
       return true;
     }
     const isOfServer = status >= 500 || (status === 429 && limitedMs === undefined) || code === 'unsupported_parameter';

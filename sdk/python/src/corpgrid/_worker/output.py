@@ -29,6 +29,10 @@ LIVE_BYTES = 256 * 2**10
 _ROOM, _IS_USED, _IS_DISCARDING = range(3)
 
 
+_STREAMS: list[Any] = [sys.stdout, sys.stderr]
+"""The script may replace those of `sys` by streams that log their text."""
+
+
 class _WindowsStream(io.FileIO):
     output: "Output"
 
@@ -53,7 +57,7 @@ class Output:
             io.TextIOWrapper(io.BufferedWriter(kind(each, "w", closefd=False)), "utf-8", "backslashreplace", "\n", line_buffering=True)
             for each in (1, 2)
         ]
-        sys.stdout, sys.stderr = self._streams
+        sys.stdout, sys.stderr = _STREAMS[:] = self._streams
 
     def start_process(self) -> None:
         for descriptor, (_, writer) in self._pipes.items():
@@ -151,7 +155,7 @@ class ClientHandlers(logging.Handler):
         self.skipped: list[int] = []
         """The places of those that have a copy here."""
         self._logger = setting.name
-        self._stream: Any = sys.stdout if setting.is_stdout else sys.stderr
+        self._stream = _STREAMS[0 if setting.is_stdout else 1]
         self._has_filters = any(each.filters for each in setting.handlers)
 
     def emit(self, record: logging.LogRecord) -> None:
@@ -161,8 +165,8 @@ class ClientHandlers(logging.Handler):
             self.handleError(record)
 
     def redirect(self, handler: logging.Handler, at: int) -> None:
-        """The copy still filters its records here, and formats them if a call gives it another formatter."""
-        formatter = handler.formatter
+        """The copy still filters its records here, and formats them if its formatter is the program's own, or is replaced."""
+        formatter = handler.formatter if type(handler.formatter) is logging.Formatter else None
 
         def emit(record: logging.LogRecord) -> None:
             try:

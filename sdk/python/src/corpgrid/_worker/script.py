@@ -11,9 +11,9 @@ import sys
 import tempfile
 import types
 import warnings
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from importlib.machinery import ModuleSpec
-from typing import Any
+from typing import Any, TextIO
 
 import cloudpickle
 
@@ -131,11 +131,24 @@ def install(top: TopSource | None, file: str) -> None:
     sys.modules[f"{__package__}.__main__"], sys.modules["__main__"] = sys.modules["__main__"], _main
 
 
+@contextlib.contextmanager
+def _discarded(stream: TextIO) -> Iterator[None]:
+    """The stream itself stays, because a log handler may keep it."""
+    stream.flush()
+    with open(os.devnull, "wb") as nowhere, open(os.dup(stream.fileno()), "wb") as saved:
+        os.dup2(nowhere.fileno(), stream.fileno())
+        try:
+            yield
+        finally:
+            stream.flush()
+            os.dup2(saved.fileno(), stream.fileno())
+
+
 def load_saved(target: dict[str, Any]) -> None:
     """Fills the main module of a process that a call has spawned."""
     with open(os.environ[FILE_VARIABLE], "rb") as file:
         if top := pickle.load(file):
-            with contextlib.redirect_stdout(io.StringIO()), contextlib.redirect_stderr(io.StringIO()):
+            with _discarded(sys.stdout), _discarded(sys.stderr):
                 run_top(target, *top)
             vars(sys.modules["__main__"]).update(target)
         target.update(pickle.load(file))

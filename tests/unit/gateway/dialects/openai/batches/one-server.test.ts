@@ -24,7 +24,7 @@ it('starts on the named server, or else on the best, and leaves other batches al
 
 it('uses all servers whose weights are hashed, or that share an address', () => {
   const hashed = [server('c', HASHED_ORIGIN), server('d', HASHED_ORIGIN)];
-  expect(scene().one.choose(hashed)).toEqual({ origin: HASHED_ORIGIN, hasOthers: false, isSmaller: false, devices: undefined });
+  expect(scene().one.choose(hashed)).toEqual({ origin: HASHED_ORIGIN, hasOthers: false, devices: undefined });
   expect(scene().one.choose([...hashed, A])?.devices).toEqual(['c', 'd']);
   expect(scene().one.choose([server('c', 'api'), A, server('d', 'api')])?.devices).toEqual(['c', 'd']);
 });
@@ -75,7 +75,6 @@ it('moves to a server with a larger context for a row that is too long', () => {
   const servers = [{ ...B, contextSize: 2 }, A];
   const refusal = { status: 400, body: { error: { code: 'context_length_exceeded' } } };
   expect(one.refused(one.choose(servers), 0, refusal)).toBe(true);
-  one.answered('a', servers);
   const next = one.choose(servers);
   expect([next?.devices, one.refused(next, 0, refusal)]).toEqual([['b'], false]);
 });
