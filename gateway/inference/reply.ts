@@ -246,10 +246,10 @@ function afterFirstOutput(sink: GenerationSink, then: (devices: readonly string[
   return {
     ...sink,
     started,
-    text: noting(sink.text),
-    ended: noting(sink.ended),
-    failed: noting(sink.failed),
-    refused: noting(sink.refused),
+    text: noting(sink.text.bind(sink)),
+    ended: noting(sink.ended.bind(sink)),
+    failed: noting(sink.failed.bind(sink)),
+    refused: noting(sink.refused.bind(sink)),
   };
 }
 

@@ -51,12 +51,15 @@ export async function startTask(context: InferenceContext, call: EndpointCall, a
   const { found, admitted } = await admitToModel(context, call, named, 0);
   const ignored = [...taskDifferences(found, task.task), ...(task.ignored ?? [])];
   const headers = { ...admitted.headers, ...ignoredHeader(ignored) };
+  const { maxTokens, maxQueryTokens, maxDocumentTokens } = ('truncation' in task.task && task.task.truncation) || {};
+  const smaller = smallerServersOf(found, maxTokens);
   const pieces = new TaskPieces(context.args, found, task, {
     model: found.model.name,
     modelFile: found.model.sha256,
     pool: found.pool,
     contextsDiffer: contextsDiffer(found),
-    wholeTextsOn: smallerServersOf(found, 'truncation' in task.task ? task.task.truncation?.maxTokens : undefined),
+    // Without its truncation, a request would also lose the limits of its parts.
+    ...((maxQueryTokens ?? maxDocumentTokens) === undefined ? { wholeTextsOn: smaller } : { notOn: smaller }),
     restartsValues: found.hasUnidentifiedWeights,
     usage: { tenant: call.by.tenant, apiKey: call.by.keyId },
     pools: call.by.pools,
