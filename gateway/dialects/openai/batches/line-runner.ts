@@ -189,7 +189,9 @@ export class LineRunner {
       );
       this.#retried[pause === null ? 'delete' : 'add'](tries);
       const { status, body, headers, device, signs } = answer;
+      // The refusal of a pool would blame the tenant's limits.
       if (choice?.hasOthers && errorIn(body).code === 'unreachable') tries.reason = 'the server of this batch is not available';
+      if (awaitsServer && errorIn(body).code === 'context_length_exceeded') tries.reason = undefined;
       if (pause !== null) return pause;
       const origin = originOf(answer, [before, after], choice);
       if (origin !== undefined) this.#oneServer.answered(origin, (after ?? before)?.variants?.servers ?? [], device);
