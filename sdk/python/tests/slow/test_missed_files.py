@@ -159,6 +159,8 @@ def test_a_package_below_src_has_the_clients_path() -> None:
 
 
 @pytest.mark.parametrize("durable", [True, False])
-def test_a_deletion_arrives_unless_the_sandbox_keeps_the_content(durable: bool) -> None:
+def test_a_deletion_arrives_and_its_file_is_kept_if_the_sandbox_has_the_content(durable: bool) -> None:
     Path("main.py").write_text(DELETIONS)
-    assert run("", durable=durable) == ("True False\n" + "OutputError True\n" * 2 + "OutputError True", [])
+    assert run("", durable=durable) == ("True False" + "\nNoneType False" * 3, [])
+    kept = {file.name: file.read_text() for file in Path(".corpgrid-replaced-by-apply").glob("*/[123]")}
+    assert kept == dict.fromkeys("123", "text\n")
