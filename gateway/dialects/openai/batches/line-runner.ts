@@ -176,7 +176,8 @@ export class LineRunner {
     // The settings apply at the start, but the file may be replaced while the line waits.
     const after = answer.status === 200 ? await this.#find(model) : null;
     const fingerprints = new Set([before, after].flatMap((found) => (found ? fingerprintOf(found) : [])));
-    const [planned, actual] = [Number(running.batch.metadata?.['truncated_at']), before && knownContext(before)];
+    const planned = Number(running.batch.metadata?.['truncated_at']);
+    const actual = before && knownContext(before);
     // A table's texts are all truncated at one length, although its largest server may have left.
     if (planned > 0 && actual && actual !== planned) fingerprints.add(`context ${actual}`);
     return await running.guard.step(async () => {

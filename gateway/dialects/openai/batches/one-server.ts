@@ -89,7 +89,9 @@ export class OneServer {
   refused(choice: ServerChoice | undefined, line: number, { status, body, limitedMs }: LineResponse): boolean {
     const { code } = errorIn(body);
     if (code === 'context_length_exceeded' && choice?.larger !== undefined) {
-      if (choice.origin === this.#origin) [this.#origin, this.#failingSince] = [choice.larger, undefined];
+      if (choice.origin !== this.#origin) return true;
+      this.#origin = choice.larger;
+      this.#failingSince = undefined;
       return true;
     }
     const isOfServer = status >= 500 || (status === 429 && limitedMs === undefined) || code === 'unsupported_parameter';
