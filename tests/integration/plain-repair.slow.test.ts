@@ -83,7 +83,7 @@ it('an empty folder beside the project counts', async () => {
 it.for([
   ['mv {file} /tmp/', true],
   ['mv {file} /dev/shm/', true],
-  ['mkdir -p ~/.archive; gzip -c {file} > ~/.archive/old.gz; : > {file}', true],
+  ['mkdir -p ~/.archive; gzip -c {file} | (cd ~/.archive; cat > old.gz); : > {file}', true],
   ['mkdir -p ~/.cache/tool; base64 {file} > ~/.cache/tool/x; rm {file}', true],
   ['mv {file} /tmp/; mkdir {file}', true],
   ['mkdir -p ~/.cache/matplotlib; echo fonts > ~/.cache/matplotlib/fontlist-v390.json; gzip {file}', false],
