@@ -38,6 +38,8 @@ export class TableAnswers {
   readonly #plan: TablePlan;
   readonly #requests: Requests;
   readonly #origins = new Map<string, Origin>();
+  /** The newest answer of another server to each request. */
+  readonly #ofOthers = new Map<string, Origin & StoredAnswer>();
   #served: (ServerSigns & { readonly id: string; readonly run: string })[] = [];
   /** The answers about which `takeDoubt` has returned a cause. */
   doubted: ReadonlySet<string> = new Set();
@@ -56,14 +58,23 @@ export class TableAnswers {
     return new Set([...this.problems].flatMap(([id, problem]) => (problem === MOVED && !this.texts.has(id) ? id : [])));
   }
 
+  /** All answers, and last those of other servers that `server` has not replaced, which `--all-servers` can still use. */
+  get stored(): Map<string, StoredAnswer> {
+    const all = new Map<string, StoredAnswer>(Array.from(this.texts, ([id, text]) => [id, { text, ...this.#originOf(id) }]));
+    for (const [id, { weights, ...answer }] of this.#ofOthers) if (!all.has(id) && !differ(this.weights, weights)) all.set(id, answer);
+    return all;
+  }
+
   /** Turns the answers of all other servers into problems. */
   keepServer(origin: string | undefined): void {
     if (this.#plan.allServers || origin === undefined) return;
     this.server = origin;
-    this.#drop((id) => differ(origin, this.originOf(id).signs?.origin), MOVED);
+    const isOther = (id: string): boolean => differ(origin, this.#originOf(id).signs?.origin);
+    for (const [id, text] of this.texts) if (isOther(id)) this.#ofOthers.set(id, { weights: undefined, ...this.#origins.get(id), text });
+    this.#drop(isOther, MOVED);
   }
 
-  originOf(id: string): Omit<StoredAnswer, 'text'> {
+  #originOf(id: string): Omit<StoredAnswer, 'text'> {
     const { signs, truncatedAt } = this.#origins.get(id) ?? {};
     return { signs, truncatedAt };
   }
@@ -145,7 +156,7 @@ export class TableAnswers {
     const isCompared = (id: string): boolean => this.texts.has(id) && !this.doubted.has(id);
     const own = new Set(current.map(runOf));
     this.#served = this.#served.filter(({ id }) => isCompared(id));
-    let doubt = differenceIn([...this.texts.keys()].filter(isCompared).flatMap((id) => this.originOf(id).signs ?? []));
+    let doubt = differenceIn([...this.texts.keys()].filter(isCompared).flatMap((id) => this.#originOf(id).signs ?? []));
     for (const signs of Map.groupBy(this.#served, ({ run }) => own.has(run) || run).values()) doubt ??= restartIn(signs);
     if (doubt !== undefined) this.doubted = new Set(this.texts.keys());
     return doubt;
@@ -156,6 +167,7 @@ export class TableAnswers {
     if (!this.#plan.allServers) this.server ??= origin.signs?.origin;
     if (differ(this.server, origin.signs?.origin)) {
       this.problems.set(id, MOVED);
+      if (!this.#ofOthers.has(id)) this.#ofOthers.set(id, { ...origin, text });
       return false;
     }
     this.texts.set(id, text);

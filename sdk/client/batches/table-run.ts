@@ -200,8 +200,7 @@ export class TableRun {
   /** The answers of this run's rows. */
   get stored(): StoredAnswers {
     const newest = this.#newest && { id: this.#newest.id, created_at: this.#newest.created_at };
-    const { collected, texts, weights } = this.#answers;
-    const answers = new Map(Array.from(texts, ([id, text]) => [id, { text, ...this.#answers.originOf(id) }]));
+    const { collected, stored: answers, weights } = this.#answers;
     return { batches: [...collected], answers, newest, weights, model: this.#plan.model };
   }
 

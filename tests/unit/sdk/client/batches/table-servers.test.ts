@@ -42,6 +42,17 @@ it('keeps the answers of all servers only with --all-servers', async () => {
   expect(later.counts).toEqual({ reused: 1, sent: 2 });
 });
 
+it('stores the answers of a replaced server until they are repeated, so that --all-servers needs no batch', async () => {
+  const grid = gridOf('aabbab');
+  const { stored } = await grid.run(FILES);
+  const renamed = { 'renamed.csv': FILES['t.csv'] };
+  const flags = { sameWeights: true, csv: 'renamed.csv', prompt: '{text}' };
+  const later = await grid.plan(renamed, { ...flags, allServers: true }, undefined, stored);
+  await later.start();
+  expect(later.counts).toEqual({ reused: 3, sent: 0 });
+  expect((await grid.run(renamed, flags, 'csv', stored)).text).toBe('text,answer,error\nx,b,\ny,b,\nz,b,\n');
+});
+
 it('--mixed-weights does not add servers', async () => {
   const grid = gridOf('aaa');
   await grid.run(FILES, { mixedWeights: true });
