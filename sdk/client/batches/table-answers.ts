@@ -14,7 +14,11 @@ export type Requests = ReadonlyMap<string, readonly [row: number, question: Ques
 /** What a server has reported about its weights. Undefined agrees with any value. */
 type Weights = StoredAnswers['weights'];
 
-type Origin = Omit<StoredAnswer, 'text'> & { readonly weights: Weights };
+interface Origin extends Omit<StoredAnswer, 'text'> {
+  readonly weights?: Weights;
+  /** Only a batch has the signs of a restart. */
+  readonly served?: (ServerSigns & { readonly run: string }) | undefined;
+}
 
 const CHANGED = { reason: 'the model or its settings were changed during the run' };
 const MOVED = { reason: 'only another server has answered, which may have other weights; --all-servers keeps such answers' };
@@ -40,7 +44,6 @@ export class TableAnswers {
   readonly #origins = new Map<string, Origin>();
   /** The newest answer of another server to each request. */
   readonly #ofOthers = new Map<string, Origin & StoredAnswer>();
-  #served: (ServerSigns & { readonly id: string; readonly run: string })[] = [];
   /** The answers about which `takeDoubt` has returned a cause. */
   doubted: ReadonlySet<string> = new Set();
   /** When the newest answer of this run with known weights was given. Neither batches nor their lines end in their order. */
@@ -61,7 +64,10 @@ export class TableAnswers {
   /** All answers, and last those of other servers that `server` has not replaced, which `--all-servers` can still use. */
   get stored(): Map<string, StoredAnswer> {
     const all = new Map<string, StoredAnswer>(Array.from(this.texts, ([id, text]) => [id, { text, ...this.#originOf(id) }]));
-    for (const [id, { weights, ...answer }] of this.#ofOthers) if (!all.has(id) && !differ(this.weights, weights)) all.set(id, answer);
+    const others = [...this.#ofOthers].filter(([id, { weights }]) => !all.has(id) && !differ(this.weights, weights));
+    // A later run finds these in their batches, and then asks about the restart.
+    if (restartIn(others.flatMap(([, { served }]) => served ?? [])) !== undefined) return all;
+    for (const [id, { text, signs, truncatedAt }] of others) all.set(id, { text, signs, truncatedAt, isReplaced: true });
     return all;
   }
 
@@ -70,7 +76,7 @@ export class TableAnswers {
     if (this.#plan.allServers || origin === undefined) return;
     this.server = origin;
     const isOther = (id: string): boolean => differ(origin, this.#originOf(id).signs?.origin);
-    for (const [id, text] of this.texts) if (isOther(id)) this.#ofOthers.set(id, { weights: undefined, ...this.#origins.get(id), text });
+    for (const [id, text] of this.texts) if (isOther(id)) this.#ofOthers.set(id, { ...this.#origins.get(id), text });
     this.#drop(isOther, MOVED);
   }
 
@@ -116,13 +122,13 @@ export class TableAnswers {
       }
       const { model_weights: weights, model_server: server, answered_at: at = 0 } = (!model.weights_identified && response) || {};
       if (this.server === undefined) this.keepServer(batch.server?.origin);
-      if (!this.#add(id, answer, { weights, truncatedAt, signs: server && lastingSigns(server) })) continue;
+      const shown = server && { signs: lastingSigns(server), served: { ...server, run: runOf(batch) } };
+      if (!this.#add(id, answer, { weights, truncatedAt, ...shown })) continue;
       if (weights !== undefined && at >= latest) {
         this.weights = weights;
         latest = at;
       }
       if (age === 'this run') this.#newestAt = latest;
-      if (server !== undefined) this.#served.push({ ...server, id, run: runOf(batch) });
     }
     for await (const line of linesOfFile<ResponseLine>(this.#api, batch.error_file_id)) {
       ids.push(line.custom_id);
@@ -139,7 +145,6 @@ export class TableAnswers {
 
   #drop(isOther: (id: string) => boolean, problem: Problem): void {
     const others = [...this.texts.keys()].filter(isOther);
-    this.#served = this.#served.filter(({ id }) => !isOther(id));
     for (const id of others) {
       this.texts.delete(id);
       this.problems.set(id, problem);
@@ -153,19 +158,20 @@ export class TableAnswers {
    * @param current batches that count as one run, together with the others of their runs
    */
   takeDoubt(current: readonly Batch[]): Doubt | undefined {
-    const isCompared = (id: string): boolean => this.texts.has(id) && !this.doubted.has(id);
+    const compared = [...this.texts.keys()].flatMap((id) => (this.doubted.has(id) ? [] : (this.#origins.get(id) ?? [])));
     const own = new Set(current.map(runOf));
-    this.#served = this.#served.filter(({ id }) => isCompared(id));
-    let doubt = differenceIn([...this.texts.keys()].filter(isCompared).flatMap((id) => this.#originOf(id).signs ?? []));
-    for (const signs of Map.groupBy(this.#served, ({ run }) => own.has(run) || run).values()) doubt ??= restartIn(signs);
+    const served = compared.flatMap((origin) => origin.served ?? []);
+    let doubt = differenceIn(compared.flatMap(({ signs }) => signs ?? []));
+    for (const signs of Map.groupBy(served, ({ run }) => own.has(run) || run).values()) doubt ??= restartIn(signs);
     if (doubt !== undefined) this.doubted = new Set(this.texts.keys());
     return doubt;
   }
 
   /** Returns false for an answer of another server. */
   #add(id: string, text: string, origin: Origin): boolean {
-    if (!this.#plan.allServers) this.server ??= origin.signs?.origin;
-    if (differ(this.server, origin.signs?.origin)) {
+    const { allServers } = this.#plan;
+    if (!allServers && origin.isReplaced !== true) this.server ??= origin.signs?.origin;
+    if (differ(this.server, origin.signs?.origin) || (!allServers && origin.isReplaced === true && this.server === undefined)) {
       this.problems.set(id, MOVED);
       if (!this.#ofOthers.has(id)) this.#ofOthers.set(id, { ...origin, text });
       return false;

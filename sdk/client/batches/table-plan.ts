@@ -16,6 +16,8 @@ export interface StoredAnswer {
   readonly signs?: WeightSigns | undefined;
   /** The `truncated_at` of its batch. */
   readonly truncatedAt?: string | undefined;
+  /** Another server has taken over the table since. */
+  readonly isReplaced?: true;
 }
 
 /** What a caller may keep for the next run. */

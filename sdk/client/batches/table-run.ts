@@ -330,7 +330,7 @@ export class TableRun {
   async #submit(lines: string[]): Promise<Batch> {
     const { api } = this.#host;
     const { questions, metadata, allServers, stored } = this.#plan;
-    const [earlier] = stored.answers.values();
+    const earlier = [...stored.answers.values()].find(({ isReplaced }) => isReplaced !== true);
     const server = !allServers && { one_server: this.#newestServer ?? this.#answers.server ?? earlier?.signs?.origin ?? 'any' };
     const form = new FormData();
     form.set('purpose', 'batch');

@@ -4,12 +4,13 @@ import { fakeGrid, said } from '#tests/support/fake-batch-grid.ts';
 
 const FILES = { 't.csv': 'text\nx\ny\nz\n' };
 
-/** The servers answer the requests in this order, each with its name. A batch ends on the server of its last request. */
+/** The servers answer the requests in this order, each with its name. A batch ends on the server of its last request. A is a after a restart. */
 function gridOf(servers: string) {
   const grid = Object.assign(fakeGrid(), { isIdentified: false });
-  const current = (): string => servers[grid.sent.length - 1];
+  const current = (): string => servers[grid.sent.length - 1].toLowerCase();
   grid.reply = () => {
-    grid.server.signs = { model_server: { device: current(), origin: current(), local: '', seen_at: 1, stopped_at: 0 } };
+    const local = servers[grid.sent.length - 1];
+    grid.server.signs = { model_server: { device: current(), origin: current(), local, seen_at: 1, stopped_at: 0 } };
     return said(current());
   };
   const { batch } = grid.api;
@@ -51,6 +52,18 @@ it('stores the answers of a replaced server until they are repeated, so that --a
   await later.start();
   expect(later.counts).toEqual({ reused: 3, sent: 0 });
   expect((await grid.run(renamed, flags, 'csv', stored)).text).toBe('text,answer,error\nx,b,\ny,b,\nz,b,\n');
+});
+
+it('does not return to a replaced server for rows that only it has answered', async () => {
+  const grid = gridOf('aabbab');
+  const { stored } = await grid.run(FILES);
+  const { text } = await grid.run({ 'y.csv': 'text\ny\n' }, { sameWeights: true, csv: 'y.csv', prompt: '{text}' }, 'csv', stored);
+  expect([text, grid.batches.at(-1)?.metadata?.['one_server']]).toEqual(['text,answer,error\ny,b,\n', 'b']);
+});
+
+it('leaves the answers of a replaced server to their batch if only that shows its restart', async () => {
+  const sizeAfter = async (servers: string) => (await gridOf(servers).run(FILES)).stored.answers.size;
+  expect([await sizeAfter('aabcc'), await sizeAfter('aAbcc')]).toEqual([3, 1]);
 });
 
 it('--mixed-weights does not add servers', async () => {
