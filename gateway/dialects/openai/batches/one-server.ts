@@ -8,7 +8,7 @@ import type { RunningBatch } from './running-batch.ts';
 
 /** Long enough for an agent to reconnect. */
 const MAX_PATIENCE_MS = 60_000;
-/** With the server of a table's earlier answers. */
+/** With the named origin. */
 const MIN_PATIENCE_MS = 15_000;
 /** Fewer lines may fail for reasons of their own. */
 const MIN_FAILING_LINES = 3;
@@ -49,7 +49,8 @@ const hasOrigin = ({ origin, device }: ModelServer, wanted: string | undefined):
 export class OneServer {
   readonly #running: RunningBatch;
   readonly #clock: Host['clock'];
-  readonly #named: string | undefined;
+  /** The origin of the table's earlier answers, or the one that a long line needs. */
+  #named: string | undefined;
   /** The origins that the batch has left since its last answer. */
   readonly #left = new Set<string>();
   readonly #failingLines = new Set<number>();
@@ -91,6 +92,7 @@ export class OneServer {
     if (code === 'context_length_exceeded' && choice?.larger !== undefined) {
       if (choice.origin !== this.#origin) return true;
       this.#origin = choice.larger;
+      this.#named = choice.larger;
       this.#failingSince = undefined;
       return true;
     }

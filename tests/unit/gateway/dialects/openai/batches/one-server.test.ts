@@ -77,6 +77,8 @@ it('moves to a server with a larger context for a row that is too long', () => {
   expect(one.refused(one.choose(servers), 0, refusal)).toBe(true);
   const next = one.choose(servers);
   expect([next?.devices, one.refused(next, 0, refusal)]).toEqual([['b'], false]);
+  one.refused(next, 0, { status: 503, body: { error: { code: 'unreachable' } } });
+  expect(one.choose(servers)?.devices).toEqual(['b']);
 });
 
 it('leaves the server of earlier answers if it fails the only new row', async () => {
