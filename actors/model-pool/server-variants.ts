@@ -5,19 +5,13 @@ import type { FoundModel, OfferedModel, ServerVariants } from './model-pool.prot
 /** Upstreams that list one id count as one model, although their files and contexts may differ. */
 
 export function variantsOf(offered: readonly (OfferedModel & { readonly device: string })[]): ServerVariants {
-  const byDevice = Map.groupBy(offered, ({ device }) => device);
-  // An agent with two servers of the model may use either.
-  const originOn = (device: string): string | undefined => {
-    const [only, second] = byDevice.get(device) ?? [];
-    return second ? undefined : only?.replica ? HASHED_ORIGIN : only?.origin;
-  };
   return joinVariants(
-    offered.map(({ device, contextSize, sequences = 1, isContextAssumed, weights, replica }) => ({
+    offered.map(({ device, contextSize, sequences = 1, isContextAssumed, weights, replica, origin = device }) => ({
       contextSizes: isContextAssumed === true ? [] : [contextSize],
       weights: weights === undefined ? [] : [weights],
       hasUnknownContext: isContextAssumed === true,
       upstreams: Number(replica === undefined),
-      servers: [{ device, origin: originOn(device) ?? device, contextSize: isContextAssumed ? 0 : contextSize, sequences }],
+      servers: [{ device, origin: replica ? HASHED_ORIGIN : origin, contextSize: isContextAssumed ? 0 : contextSize, sequences }],
     })),
   );
 }

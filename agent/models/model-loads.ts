@@ -62,7 +62,7 @@ export class ModelLoads {
     const known = served.all.get(model);
     const hasProjector = ({ projector }: ModelOffer): boolean => file === undefined || projector?.sha256 === file.projector?.sha256;
     const same = [...this.#offered, ...(this.#parts.upstreams?.all ?? [])].filter((o) => identityOf(o) === sha256);
-    const isCurrent = (offer: ModelOffer): boolean => ('engine' in offer ? same.includes(offer) : hasProjector(offer));
+    const isCurrent = (offer: ModelOffer): boolean => ('engine' in offer ? same[0] === offer : hasProjector(offer));
     if (known !== undefined && !(served.isAsOrdered(known, order) && isCurrent(known.offer))) {
       // The grid has given the name to another model, or the model has other settings, another projector or another server.
       served.remove(model);

@@ -75,7 +75,9 @@ export class UpstreamOffers {
   }
 
   #report(): void {
-    this.reports = this.all.map(({ file, takesImages, engine, ...offer }) => ({
+    // An agent has one replica of a model, which uses the first server that lists it.
+    const used = [...Map.groupBy(this.all, ({ file }) => file.sha256).values()].flatMap((same) => same.slice(0, 1));
+    this.reports = used.map(({ file, takesImages, engine, ...offer }) => ({
       ...offer,
       ...this.#observed.get(engine),
       sha256: file.sha256,

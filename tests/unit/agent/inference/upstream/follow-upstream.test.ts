@@ -129,4 +129,5 @@ it('follows a second upstream with the same model, and says once that it gets no
   timers.pop()?.();
   await vi.waitUntil(() => offers.all.some(({ name }) => name === 'c'), 30_000);
   expect(log.lines.filter((line) => line.includes('second agent'))).toEqual([expect.stringContaining(`"a","url":"${second.url}`)]);
+  expect(offers.reports?.map(({ name }) => name)).toEqual(['a', 'b', 'c']);
 });
