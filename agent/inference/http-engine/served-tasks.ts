@@ -15,6 +15,14 @@ const Index = z.number().int().nonnegative();
 /** For reranking, many servers report only `total_tokens`. That equals the prompt tokens, since nothing is generated. */
 const Usage = z.object({ prompt_tokens: Index.nullish(), total_tokens: Index.nullish() }).nullish();
 const Embeddings = AnswerNames.extend({ data: z.array(z.object({ index: Index, embedding: z.array(z.number()).min(1) })), usage: Usage });
+const OllamaEmbeddings = AnswerNames.extend({
+  embeddings: z.array(z.array(z.number()).min(1)),
+  prompt_eval_count: Index.nullish(),
+}).transform(({ embeddings, prompt_eval_count: tokens, ...names }) => ({
+  ...names,
+  data: embeddings.map((embedding, index) => ({ index, embedding })),
+  usage: { prompt_tokens: tokens },
+}));
 const Ranks = AnswerNames.extend({ results: z.array(z.object({ index: Index, relevance_score: z.number() })), usage: Usage });
 
 /** A task with numeric results, such as embeddings, on an HTTP engine. */
@@ -31,6 +39,8 @@ export interface TaskCall {
   readonly model: string | undefined;
   /** The prefix of its OpenAI-compatible routes. */
   readonly prefix: '' | '/v1';
+  /** Embeds through Ollama's own route, because the compatible one always truncates. The client must be for the server's root. */
+  readonly isOllama?: boolean;
   /** Maps the server's relevance score to the range 0 to 1. Default: unchanged. */
   readonly scoreOf?: (score: number) => number;
   /** Undefined if the server has no route for it. */
@@ -47,6 +57,8 @@ export async function computeByHttp(http: HttpClient, call: TaskCall, work: Serv
   const { task, values, onProgress, onAnswer, signal } = work;
   const { model, prefix, tokenizer, scoreOf = (score) => score } = call;
   const truncation = 'truncation' in task ? task.truncation : undefined;
+  // Without a tokenizer, only the usage of a single input shows whether the server has obeyed a limit.
+  const size = tokenizer === undefined && truncation?.maxTokens !== undefined ? 1 : INPUTS_PER_REQUEST;
   let promptTokens = 0;
   async function ask<T extends AnswerNames & { usage?: z.infer<typeof Usage> }>(
     path: string,
@@ -64,16 +76,19 @@ export async function computeByHttp(http: HttpClient, call: TaskCall, work: Serv
     return answer;
   }
   if (task.kind === 'embedding') {
-    for (const { from, items } of portions(task.inputs)) {
+    for (const { from, items } of portions(task.inputs, size)) {
       const inRequest = { from: from + (task.firstIndex ?? 0), items };
       const prepared = tokenizer && (await embeddingInputs(inRequest, truncation, tokenizer).catch(undefinedIfUnsupported));
       const input = prepared ?? items;
-      const { data } = await ask('/embeddings', { input, encoding_format: 'float' }, input.length, Embeddings);
+      const { data } =
+        call.isOllama === true
+          ? await ask('/api/embed', { input, truncate: truncation?.side === 'end' }, input.length, OllamaEmbeddings)
+          : await ask('/embeddings', { input, encoding_format: 'float' }, input.length, Embeddings);
       values({ from, vectors: inOrder(data, input.length).map(({ embedding }) => unitVector(embedding)) });
     }
   } else if (task.kind === 'rerank') {
     if (task.instruction !== undefined) throw new ServedError('UNSUPPORTED', "the server behind this model takes no 'instruction'");
-    for (const { from, items: documents } of portions(task.documents)) {
+    for (const { from, items: documents } of portions(task.documents, size)) {
       if (tokenizer && truncation) await refuseUncutPairs(task.query, documents, truncation, tokenizer);
       const { results } = await ask('/rerank', { query: task.query, documents }, documents.length, Ranks);
       values({ from, scores: inOrder(results, documents.length).map(({ relevance_score: score }) => scoreOf(score)) });
@@ -103,11 +118,11 @@ async function truncating<T>(post: (fields: object) => Promise<T>, truncation: T
 }
 
 /** Splits the inputs into requests. Texts and token lists are kept apart, because some servers do not accept both in one request. */
-function portions<T>(all: readonly T[]): { from: number; items: T[] }[] {
+function portions<T>(all: readonly T[], size: number): { from: number; items: T[] }[] {
   const found: { from: number; items: T[] }[] = [];
   for (const [from, item] of all.entries()) {
     const last = found.at(-1);
-    if (last !== undefined && last.items.length < INPUTS_PER_REQUEST && typeof last.items[0] === typeof item) last.items.push(item);
+    if (last !== undefined && last.items.length < size && typeof last.items[0] === typeof item) last.items.push(item);
     else found.push({ from, items: [item] });
   }
   return found;

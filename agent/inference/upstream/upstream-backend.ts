@@ -142,7 +142,8 @@ function computer(server: Server, listed: UpstreamTraits, watch: StallWatch, tem
     const tokenizer: TaskCall['tokenizer'] = hasTokenizer(kind)
       ? { read: tokenReader(root, work.signal), contextSize: inputLimit ?? contextSize, truncates: isLikeVllm(kind) }
       : undefined;
-    return computeByHttp(http, { model, prefix: '', scoreOf, tokenizer }, work);
+    const isOllama = kind === 'ollama';
+    return computeByHttp(isOllama ? server.root : http, { model, prefix: '', isOllama, scoreOf, tokenizer }, work);
   }
 
   async function tokenize(work: ServedTask): Promise<number> {

@@ -1,6 +1,7 @@
 import { spawn } from 'node:child_process';
 import { randomUUID } from 'node:crypto';
 import { once } from 'node:events';
+import { readFile } from 'node:fs/promises';
 import path from 'node:path';
 
 import { afterAll, beforeAll, describe, expect, it, onTestFinished } from 'vitest';
@@ -10,8 +11,10 @@ import { freePort } from '#agent/inference/llama-server/free-port.ts';
 import type { GenerationOutcome } from '#agent/inference/running-generations.ts';
 import { upstream } from '#agent/inference/upstream/upstream.ts';
 import type { GenerationRequest, ToolUse } from '#contract/inference/generation.ts';
+import type { Truncation } from '#contract/inference/model-task.ts';
 import { realHost } from '#runtime/host.ts';
 import { encodeGguf } from '#tests/support/gguf/gguf-writer.ts';
+import { BERT_CONTEXT, writeTinyBert } from '#tests/support/gguf/tiny-bert.ts';
 import { tinyLlama, writeTinyLlama } from '#tests/support/gguf/tiny-llama.ts';
 import { tinyProjector, writeTinyProjector } from '#tests/support/gguf/tiny-projector.ts';
 import { LLAMA_SERVER } from '#tests/support/llama-server.ts';
@@ -30,7 +33,7 @@ const HELLO = [{ role: 'user' as const, content: 'Say it' }];
 const TOOLS: ToolUse = { tools: [{ name: 'now', parameters: '{"type":"object","properties":{}}' }], choice: 'required', parallel: true };
 
 /** Loads a model of the server as an agent does. */
-async function connect(url: string, model: string): Promise<Ask> {
+async function load(url: string, model: string) {
   const traits = (await upstreamModels(url, undefined)).find(({ id }) => id === model);
   if (traits?.contextSize === undefined) throw new Error(`${model} has no context`);
   const host = realHost();
@@ -39,6 +42,11 @@ async function connect(url: string, model: string): Promise<Ask> {
   const inference = createInferenceHost({ host, engine, ...settings, log: logRecord(), onState() {} });
   await inference.load();
   onTestFinished(() => inference.unload());
+  return inference;
+}
+
+async function connect(url: string, model: string): Promise<Ask> {
+  const inference = await load(url, model);
   return (request) =>
     new Promise((resolve) => {
       let text = '';
@@ -101,6 +109,27 @@ describe.skipIf(!HAS_OLLAMA)('Ollama as an upstream', () => {
   });
 
   it('reads images', async () => expectToSee(await connect(url, 'eyes:latest')));
+
+  it('truncates a text to embed only as the request asks', async () => {
+    const file = path.join(await temporaryFolder('upstream'), 'bert.gguf');
+    writeTinyBert(file);
+    await ollama.create('bert', [await readFile(file)]);
+    const inference = await load(url, 'bert:latest');
+    const embed = (inputs: string[], truncation?: Truncation) =>
+      new Promise((resolve) => {
+        const vectors: unknown[] = [];
+        inference.compute(
+          { generation: randomUUID(), task: { kind: 'embedding', inputs, truncation } },
+          { values: (values) => void vectors.push(...values.vectors), ended: (end) => resolve({ ...end, count: vectors.length }) },
+        );
+      });
+    const long = 'a '.repeat(2 * BERT_CONTEXT);
+    expect(await embed(['a', 'a a'])).toMatchObject({ outcome: 'stop', count: 2, promptTokens: 7 });
+    expect(await embed(['a', long])).toMatchObject({ code: 'CONTEXT_LENGTH', count: 0 });
+    expect(await embed(['a', long], { side: 'end' })).toMatchObject({ outcome: 'stop', count: 2 });
+    expect(await embed([long], { side: 'start' })).toMatchObject({ code: 'CONTEXT_LENGTH' });
+    expect(await embed(['a', 'a', 'a '.repeat(10)], { side: 'end', maxTokens: 10 })).toMatchObject({ code: 'UNSUPPORTED' });
+  });
 });
 
 describe.skipIf(LLAMA_SERVER === undefined)('llama-server as an upstream', () => {
