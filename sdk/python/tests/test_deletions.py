@@ -35,7 +35,7 @@ from corpgrid._worker.files.originals import Originals
 from corpgrid._worker.patterns import REPLACED_FOLDER
 from corpgrid._worker.scan import scan
 
-pytestmark = pytest.mark.timeout(120)
+pytestmark = [pytest.mark.slow, pytest.mark.timeout(120)]
 CLEANERS = {
     "python": "import shutil\nshutil.rmtree('out', ignore_errors=True)\ndef work(): pass",
     "subprocess": "import os\nos.system('rm -rf out')\ndef work(): pass",

@@ -88,6 +88,7 @@ class Program:
         )
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("place", ["script", "module"])
 def test_generated_record_types_arrive_whole(worker: Worker, place: str, monkeypatch: pytest.MonkeyPatch) -> None:  # noqa: F811
     sources = [Program(seed).source for seed in range(40)]

@@ -21,7 +21,7 @@ import corpgrid
 from corpgrid._files.former_versions import former_versions_of
 from corpgrid._worker.patterns import REPLACED_FOLDER
 
-pytestmark = pytest.mark.timeout(120)
+pytestmark = [pytest.mark.slow, pytest.mark.timeout(120)]
 
 
 @pytest.fixture(autouse=True)
@@ -119,7 +119,6 @@ def test_a_cleared_cache_gives_no_stale_result(tmp_path: Path, workers: int) -> 
 
 @pytest.mark.parametrize("workers", [1, 2])
 @pytest.mark.parametrize("recipe", ["rm -rf cache", "rm -rf cache; mkdir cache", "rm -f cache/deep/v*", "rm -f .ninja_log"])
-@pytest.mark.slow
 def test_a_cache_is_cleared_by_a_command_that_does_not_name_it(workers: int, recipe: str) -> None:
     def draw() -> str:
         if not os.path.exists(name):
@@ -137,7 +136,6 @@ def test_a_cache_is_cleared_by_a_command_that_does_not_name_it(workers: int, rec
 
 
 @pytest.mark.parametrize("workers", [1, 2])
-@pytest.mark.slow
 def test_a_local_cache_that_is_cleared_unseen_gives_no_stale_result(tmp_path: Path, workers: int) -> None:
     home = "~/" if workers == 1 else ""  # Only a sandbox gives a new worker a new home.
     script = f"""
@@ -167,7 +165,6 @@ def test_a_local_cache_that_is_cleared_unseen_gives_no_stale_result(tmp_path: Pa
     assert run_script(tmp_path / "project", script) == ["False True True"] * 3
 
 
-@pytest.mark.slow
 def test_files_of_compiled_code_and_threads_arrive_from_the_middle_of_a_batch() -> None:
     def work(number: int) -> None:
         if number % 100 == 30:
@@ -341,7 +338,6 @@ def test_a_link_to_nothing_is_a_link_on_the_worker(workers: int, files: str | No
             assert executor.submit(look).result() == look()
 
 
-@pytest.mark.slow
 def test_later_runs_do_not_delete_the_kept_version_of_a_renamed_file() -> None:
     write({"mine": "by hand"})
     run(lambda: os.rename("mine", "result"), files=["mine"], outputs=["mine", "result"])

@@ -24,7 +24,7 @@ from test_worker_state import run
 import corpgrid
 from corpgrid._open_job import OpenJob
 
-pytestmark = [pytest.mark.timeout(120), pytest.mark.filterwarnings("error::UserWarning")]
+pytestmark = [pytest.mark.slow, pytest.mark.timeout(120), pytest.mark.filterwarnings("error::UserWarning")]
 
 
 @pytest.fixture(autouse=True)
