@@ -62,14 +62,14 @@ async function defaultContext(http: HttpClient, models: readonly Model[]): Promi
   const running = async (): Promise<z.infer<typeof Running>['models']> => (await http.get('/api/ps', Running, signal)).models;
   const loaded = new Set((await running().catch(() => [])).map(({ name }) => name));
   const candidates = models
-    .filter(({ configured, can }) => configured === undefined && can('completion'))
+    .filter(({ configured, can }) => configured === undefined && (can('completion') || can('embedding')))
     .toSorted((a, b) => Number(loaded.has(b.name)) - Number(loaded.has(a.name)) || a.size - b.size);
   let atLeast = 0;
-  for (const { name, trained } of candidates) {
+  for (const { name, trained, can } of candidates) {
     if (trained <= atLeast) continue;
     // A request without a prompt only loads the model, and reloads one that another client loaded with its own context.
     const now = await http
-      .post('/api/generate', { model: name, stream: false, shift: false }, z.unknown(), signal)
+      .post(can('completion') ? '/api/generate' : '/api/embed', { model: name, stream: false, shift: false }, z.unknown(), signal)
       .then(running)
       .catch(() => []);
     const context = now.find((model) => model.name === name)?.context_length;

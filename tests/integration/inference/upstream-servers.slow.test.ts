@@ -110,11 +110,14 @@ describe.skipIf(!HAS_OLLAMA)('Ollama as an upstream', () => {
 
   it('reads images', async () => expectToSee(await connect(url, 'eyes:latest')));
 
-  it('truncates a text to embed only as the request asks', async () => {
+  it('finds the context of a server that only embeds, and truncates a text only as the request asks', async () => {
     const file = path.join(await temporaryFolder('upstream'), 'bert.gguf');
     writeTinyBert(file);
-    await ollama.create('bert', [await readFile(file)]);
-    const inference = await load(url, 'bert:latest');
+    const small = await startOllama({ OLLAMA_CONTEXT_LENGTH: '128' });
+    onTestFinished(() => small.stop());
+    await small.create('bert', [await readFile(file)]);
+    expect(await upstreamModels(`${small.url}/v1`, undefined)).toMatchObject([{ contextSize: 128 }]);
+    const inference = await load(`${small.url}/v1`, 'bert:latest');
     const embed = (inputs: string[], truncation?: Truncation) =>
       new Promise((resolve) => {
         const vectors: unknown[] = [];

@@ -9,6 +9,7 @@ import { realHost } from '#runtime/host.ts';
 import { json, type Reply, scriptedHttp } from '#tests/support/scripted-http.ts';
 
 const VECTOR = { data: [{ index: 0, embedding: [1] }] };
+const OLLAMA_VECTOR = { embeddings: [[1]] };
 const OLLAMA = { kind: 'ollama', weights: 'at the last poll' } as const;
 const tags = (digest: string): Reply => json({ models: [{ name: 'm', size: 1, digest }] });
 
@@ -26,7 +27,7 @@ function embedder(url: string, traits: Partial<UpstreamTraits>, outages = { last
 }
 
 it('reports the digest that Ollama lists now, and asks for it only in a batch', async () => {
-  const { url, calls } = await scriptedHttp({ '/api/tags': tags('new'), '/v1/embeddings': json(VECTOR) });
+  const { url, calls } = await scriptedHttp({ '/api/tags': tags('new'), '/api/embed': json(OLLAMA_VECTOR) });
   const embed = embedder(url, OLLAMA);
   expect([await embed({}), calls.length]).toEqual([undefined, 1]);
   expect(await embed()).toEqual({ weights: 'new', instance: { local: '', kind: 'ollama', seenAt: expect.any(Number), stoppedAt: 0 } });
@@ -35,9 +36,9 @@ it('reports the digest that Ollama lists now, and asks for it only in a batch', 
 it('fails a request during which the model is replaced', async () => {
   const replies: Record<string, Reply> = {
     '/api/tags': tags('old'),
-    '/v1/embeddings'(response, call) {
+    '/api/embed'(response, call) {
       replies['/api/tags'] = tags('new');
-      json(VECTOR)(response, call);
+      json(OLLAMA_VECTOR)(response, call);
     },
   };
   await expect(embedder((await scriptedHttp(replies)).url, OLLAMA)()).rejects.toThrow('replaced');
@@ -155,7 +156,7 @@ it('shares a probe between simultaneous requests, but not one that started befor
   const probes: ((digest: string) => void)[] = [];
   const { url } = await scriptedHttp({
     '/api/tags': (response, call) => probes.push((digest) => tags(digest)(response, call)),
-    '/v1/embeddings': (response, call) => answers.push(() => json(VECTOR)(response, call)),
+    '/api/embed': (response, call) => answers.push(() => json(OLLAMA_VECTOR)(response, call)),
   });
   const embed = embedder(url, OLLAMA);
   const ended = Promise.allSettled([embed(), embed()]);
