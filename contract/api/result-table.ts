@@ -14,5 +14,5 @@ export const ResultTable = z.strictObject({
 });
 export type ResultTable = z.infer<typeof ResultTable>;
 
-/** The headers of a table as CSV, with its number of rows, its `unread`, and the number of rows that stand for a damaged or unreadable result. */
-export const TABLE_HEADERS = { rows: 'corpgrid-table-rows', unread: 'corpgrid-table-unread', damaged: 'corpgrid-table-damaged' } as const;
+/** The headers of a table as CSV, with its number of rows and its `unread`. */
+export const TABLE_HEADERS = { rows: 'corpgrid-table-rows', unread: 'corpgrid-table-unread' } as const;

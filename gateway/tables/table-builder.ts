@@ -76,8 +76,6 @@ export class TableBuilder {
   rows = 0;
   /** The number of shards whose results are missing from the table, wholly or in part. */
   unread = 0;
-  /** The number of rows that stand for a damaged record, or for a result that cannot be read. */
-  damaged = 0;
   /** False once a row was left out for the limit. */
   complete = true;
   readonly #options: TableOptions;
@@ -175,11 +173,9 @@ export class TableBuilder {
     const time = seconds === null ? null : String(Number(seconds.toFixed(3)));
     const outcome = [String(shard), stateOf(report, this.#options.hasEnded), exitCode === null ? null : String(exitCode), time];
     for (const name of parameters.keys()) this.#parameters.add(name);
-    const damagedBefore = this.damaged;
     for (const record of records.length === 0 ? [new Map<string, string>()] : records) {
       const damage = record.get(DAMAGE_FIELD);
       const fields = [...record].filter(([name]) => name !== DAMAGE_FIELD);
-      if (damage !== undefined || (records.length === 0 && losses.length > 0)) this.damaged += 1;
       for (const [name, value] of fields) this.#fields.set(name, this.#fields.get(name) !== false && parameters.get(name) === value);
       if (this.rows === this.#options.limit) this.complete = false;
       if (!this.complete) continue;
@@ -193,7 +189,7 @@ export class TableBuilder {
       if (this.#spool.size <= MAX_TABLE_BYTES) continue;
       throw new GridError('TOO_LARGE', `a table is limited to ${sizeText(MAX_TABLE_BYTES)}`, { fix: 'download the results with --out' });
     }
-    if (losses.length > 0 || this.damaged > damagedBefore) this.unread += 1;
+    if (losses.length > 0 || records.some((record) => record.has(DAMAGE_FIELD))) this.unread += 1;
   }
 
   #sizeProblem(records: readonly ResultRecord[], parameters: ResultRecord): string | null {

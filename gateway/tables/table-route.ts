@@ -58,7 +58,6 @@ export function tableRoute(serve: Serve, { jobs, services }: GatewayArgs): void 
       .header('content-disposition', `attachment; filename*=UTF-8''${encodeURIComponent(fileNameOf(name))}.csv`)
       .header(TABLE_HEADERS.rows, table.rows)
       .header(TABLE_HEADERS.unread, table.unread)
-      .header(TABLE_HEADERS.damaged, table.damaged)
       .send(Readable.from(table.csv(job?.spec.shards)));
   });
 }

@@ -61,6 +61,7 @@ describeRealGridUi('results and tasks', (ui) => {
       1,
       expect.stringMatching(/,1,\r\n.*,,.*line 2.*\r\n.*,3,\r\n$/),
     ]);
+    expect(await run({ out: 'a,7\n{"n":1}\n{"n":3}\n' }, '--table', 't.csv', '--', 'cat', 'out')).toMatchObject({ code: 1 });
   });
 
   it('outputs of one name get the folders of their inputs, and a name with brackets causes no warning', async () => {

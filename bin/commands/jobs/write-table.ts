@@ -27,8 +27,6 @@ export interface WrittenTable extends MovedAside {
   readonly rows: number;
   /** Shards whose result is not in the table, or only in part. */
   readonly unread: number;
-  /** Rows that stand for a damaged record, or for a result that cannot be read. */
-  readonly damaged: number;
 }
 
 const recordOf = (file: string): string => sha256Hex(Buffer.from(`table in ${realpathSync(file)}`));
@@ -126,7 +124,6 @@ export function writeTable(client: GridClient, job: string, file: string, signal
       ...(await saveTable(file, bytesOf(response, signal), signal)),
       rows: count(TABLE_HEADERS.rows),
       unread: count(TABLE_HEADERS.unread),
-      damaged: count(TABLE_HEADERS.damaged),
     };
   }
   // `hasAnswered` permits retries. A table on stdout gets none, because its first rows may have been printed.
@@ -150,22 +147,23 @@ export async function writeLocalTable(
     for await (const text of table.csv(shards)) yield Buffer.from(text);
   }
   try {
-    return { ...(await saveTable(file, bytes(), signal)), rows: table.rows, unread: table.unread, damaged: table.damaged };
+    return { ...(await saveTable(file, bytes(), signal)), rows: table.rows, unread: table.unread };
   } finally {
     table.close();
   }
 }
 
-/** The report of a table. A damaged record or an unreadable result also fails the command. */
-export function tableLines({ file, rows, unread, damaged, ...moved }: WrittenTable): string[] {
-  if (damaged > 0) process.exitCode = EXIT.failed;
+/** The report of a table. One that lacks a part of a result also fails the command. */
+export function tableLines({ file, rows, unread, ...moved }: WrittenTable): string[] {
+  if (unread > 0) process.exitCode = EXIT.failed;
   return [
     ...(file === TO_STDOUT ? [] : [`a table of ${counted(rows, 'row')} in ${file}`]),
     ...movedLines(moved),
     ...(unread === 0
       ? []
       : [
-          `  ${damaged > 0 ? 'error' : 'warning'}: the table lacks all or part of the result of ${counted(unread, 'shard')}; its column "error" says why`,
+          `  error: the table lacks all or part of the result of ${counted(unread, 'shard')}; its column "error" says why`,
+          '  fix: print only records, as UTF-8, and other messages to stderr; or use --out for the whole results',
         ]),
   ];
 }
