@@ -226,7 +226,7 @@ async function reproduce(packing: Packing, job: FileWork, active: ActiveEnvironm
 
 /** Undefined if no active environment is to be built. @throws GridError if the shards cannot have it */
 export async function packActiveEnvironment(packing: Packing, job: FileWork): Promise<PackedEnvironment | undefined> {
-  const { fromFlags, builder, startsLikeUser } = packing.options;
+  const { fromFlags, startsLikeUser } = packing.options;
   const root = path.resolve(packing.folder, typeof job.workdir === 'string' ? job.workdir : '.');
   const active = job.run === undefined ? undefined : findActive(root, job.run, packing.options);
   if (active === undefined) return undefined;
@@ -244,9 +244,6 @@ export async function packActiveEnvironment(packing: Packing, job: FileWork): Pr
         ? `${send}, or add --no-environment for the machines’ own programs`
         : 'name the packages in `environment`, or set that to false';
     const message = `the shards cannot have ${active.name}: ${cause.message}`;
-    if (builder !== undefined) throw new GridError(cause.code, message, { fix: [fix, cause.fix].filter(Boolean).join('; '), cause });
-    // The SDK builds none, and its jobs use their machines' programs.
-    packing.warnings.push(`${message}. To avoid this warning, ${fix}`);
-    return undefined;
+    throw new GridError(cause.code, message, { fix: [fix, cause.fix].filter(Boolean).join('; '), cause });
   }
 }
