@@ -263,6 +263,20 @@ it('separates steps that name one prefix, and warns of other jobs that share one
   expect(await front.texts('shared/')).toMatchObject({ 'a/shard-000000': 'north\n', 'b/shard-000000': 'south\n', x: '1\n', y: '2\n' });
 });
 
+it('fails a job instead of replacing a file that another has written meanwhile', async () => {
+  const client = await sdk();
+  const job = { workdir: false, outputs: 'x', out: 's3://grid/taken' } as const;
+  const held = Promise.withResolvers<() => void>();
+  front.intercept = ({ line, response }) => line.startsWith('HEAD /grid/ref/head') && (held.resolve(() => response.destroy()), true);
+  const slow = await client.run({ ...job, run: 'echo 1 > x', inputs: 's3://grid/ref/head' });
+  const release = await held.promise;
+  front.intercept = () => false;
+  await (await client.run({ ...job, run: 'echo 2 > x' })).wait();
+  release();
+  await expect(slow.wait()).rejects.toThrow(/has meanwhile written x.*own prefix/s);
+  expect(await front.texts('taken/')).toMatchObject({ x: '2\n' });
+});
+
 it('gives objects, outputs of earlier jobs and uploaded files their own times, also in a retry', async () => {
   const { folder, corpgrid } = await userFolder(grid, { 'main.sh': 'exit 1' });
   await front.put({ 'times/own': '1', 'times/all/shared': '2' });

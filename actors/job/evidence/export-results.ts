@@ -87,6 +87,15 @@ function exportOnce(
       throw new BucketError('CONFLICT', `pruning ${out} would delete the newer results of job ${shortId(later)}`, {
         fix: 'name that job instead',
       });
+    const keys = new Set(names.map((name) => prefix + name));
+    function refuseCollision(rows: readonly BucketWrite[]): void {
+      const row = rows.find((one) => isConcurrent(one) && keys.has(one.key));
+      if (row?.job)
+        throw new BucketError('CONFLICT', `job ${shortId(row.job)} has meanwhile written ${row.key.slice(prefix.length)} to ${out}`, {
+          fix: 'give each job its own prefix',
+        });
+    }
+    refuseCollision(present);
     const before = present.find(isConcurrent);
     try {
       await folder.addShards({ withFailed: false });
@@ -97,6 +106,7 @@ function exportOnce(
       throw new BucketError('OBJECT_MISSING', `${lostOutputsText(folder.lost)}, and ${out} has the others`, { fix: lostOutputFix(job.id) });
 
     const writes = await writer.writes();
+    refuseCollision(writes);
     const other = (before ?? writes.find(isConcurrent))?.job;
     const warnings: JobWarning[] = [];
     if (names.length === 0) warnings.push({ code: 'no-results', text: `${NO_MATCH}, so only shards.json was written to ${out}` });
@@ -104,11 +114,10 @@ function exportOnce(
     if (other)
       warnings.push({
         code: 'shared-prefix',
-        text: `job ${shortId(other)} also wrote to ${out} meanwhile, and files of the same name replaced each other: give each job its own prefix`,
+        text: `job ${shortId(other)} also wrote to ${out} meanwhile, and shards.json lists the files of only one job: give each job its own prefix`,
       });
 
-    const own = new Set([...names, RECORDS.shards].map((name) => prefix + name));
-    const earlier = writes.filter(({ key }) => !own.has(key));
+    const earlier = writes.filter(({ key }) => !keys.has(key) && key !== prefix + RECORDS.shards);
     const inputs = await inputUrls(services, earlier.length === 0 ? undefined : spec.received?.imported?.sha256);
     const leftovers = earlier.filter(({ key }) => !inputs.has(bucket.urlOf(key)));
     let advice = `\`corpgrid results ${shortId(job.id)} --out URL --prune\` deletes them, and \`prune\` in a job does so each time`;
