@@ -72,7 +72,7 @@ export class Attempts {
     if (phase.name !== 'waiting') return;
     const { lastFailure } = history;
     error.message = hideModels(error.message, this.#generation.args.modelScopes);
-    if (lastFailure === null) return this.#end.failWith(error);
+    if (lastFailure === null || (lastFailure.code === 'CONTEXT_LENGTH' && this.#isLargerDown(error))) return this.#end.failWith(error);
     if (lastFailure.code === 'CONTEXT_LENGTH') return this.#end.refuse(lastFailure, 0);
     // It has a prompt's tokens only if a server has answered, in violation of the request.
     if (lastFailure.code === 'UNSUPPORTED') return this.#end.refuse(lastFailure, 0, lastFailure.promptTokens);
@@ -152,7 +152,7 @@ export class Attempts {
     if (isEngineLoss(failure.code)) history.enginesLost += 1;
     const waitedMs = began > 0 && output.text === '' && values === 0 ? generation.context.clock.wall() - began : 0;
     if (isEngineLoss(failure.code) && waitedMs >= HANG_MS) this.#followsHang = true;
-    const mayFitElsewhere = failure.code === 'CONTEXT_LENGTH' && generation.args.contextsDiffer === true && !generation.log.lacksTokens;
+    const mayFitElsewhere = failure.code === 'CONTEXT_LENGTH' && generation.args.largestOn !== undefined && !generation.log.lacksTokens;
     switch (mayFitElsewhere ? 'unfit' : stepAfterFailure(failure.code, retryable, history.enginesLost)) {
       case 'retry':
         return this.lose(failure, 'stopped');
@@ -174,6 +174,13 @@ export class Attempts {
   }
 
   readonly #onSilence = (): void => this.lose({ code: 'HOST_SILENT', reason: 'the replica stopped answering', promptTokens: 0 }, 'cancel');
+
+  /** Only smaller servers have refused the request, and the pool's error names a larger one, which the caller may therefore use. */
+  #isLargerDown({ message }: GridError): boolean {
+    const { args, history } = this.#generation;
+    const { largestOn = [] } = args;
+    return !largestOn.some((device) => history.unfit.has(device)) && largestOn.some((device) => message.includes(device));
+  }
 
   #loseDevice(): void {
     this.lose({ code: 'DEVICE_LOST', reason: 'the device was lost', promptTokens: 0 }, 'stopped');

@@ -32,8 +32,8 @@ export interface GenerationArgs {
   readonly work: ModelWork;
   /** The model's context size in tokens: no replica accepts a longer prompt. */
   readonly contextSize?: number;
-  /** Some replicas have a smaller context than others. */
-  readonly contextsDiffer?: boolean;
+  /** The devices with the largest context, if others have a smaller one. */
+  readonly largestOn?: readonly string[] | undefined;
   /** These devices would truncate a text to less than was asked for, so they must refuse one that is too long. */
   readonly wholeTextsOn?: readonly string[] | undefined;
   /** The replicas may have different weights, so a task that moves computes all its values again. */

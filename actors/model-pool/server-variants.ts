@@ -34,8 +34,14 @@ export function withLargestContext(found: FoundModel): FoundModel {
   return contextSize === undefined ? found : { ...found, model: { ...found.model, contextSize }, isContextAssumed: undefined };
 }
 
-export function contextsDiffer({ variants }: FoundModel): boolean {
+function contextsDiffer({ variants }: FoundModel): boolean {
   return variants !== undefined && variants.contextSizes.length + Number(variants.hasUnknownContext) > 1;
+}
+
+/** The devices with the model's context. Undefined if all have it. */
+export function largestServersOf(found: FoundModel): string[] | undefined {
+  if (!contextsDiffer(found)) return undefined;
+  return found.variants?.servers.flatMap(({ device, contextSize }) => (contextSize < found.model.contextSize ? [] : device));
 }
 
 /** The devices whose context is below this many tokens, or else may be below the model's. */

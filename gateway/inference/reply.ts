@@ -4,7 +4,7 @@ import type { WorkFailure } from '#actors/generation/generation-work.ts';
 import type { GenerationRef } from '#actors/generation/generation.protocol.ts';
 import { knownContext } from '#actors/model-pool/found-models.ts';
 import type { FoundModel } from '#actors/model-pool/model-pool.protocol.ts';
-import { contextsDiffer } from '#actors/model-pool/server-variants.ts';
+import { largestServersOf } from '#actors/model-pool/server-variants.ts';
 import type { Principal } from '#actors/tenant/tenant.protocol.ts';
 import type { DraftCounts } from '#contract/inference/drafts.ts';
 import type { ServerSigns } from '#contract/inference/generation-end.ts';
@@ -199,7 +199,7 @@ export function startReply({ generate }: Pick<GatewayArgs, 'generate'>, options:
       modelFile: found.model.sha256,
       pool: found.pool,
       contextSize: found.model.contextSize,
-      contextsDiffer: contextsDiffer(found),
+      largestOn: largestServersOf(found),
       work: { request: index === 0 ? request : { ...request, sampling: { ...request.sampling, seed } } },
       usage: { tenant: by.tenant, apiKey: by.keyId },
       pools: by.pools,

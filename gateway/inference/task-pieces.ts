@@ -116,8 +116,9 @@ export class TaskPieces {
       piece: place,
       sink: {
         started: (device) => {
-          if (this.#shared.restartsValues === true) piece.values.length = 0;
-          this.#end.device ??= device;
+          const restarts = this.#shared.restartsValues === true;
+          if (restarts) piece.values.length = 0;
+          if (restarts || this.#end.device === undefined) this.#end.device = device;
           this.#work.started?.();
           if (startedAt === undefined && rest > 0 && this.#end.failure === undefined) this.#start(to);
           startedAt = host.clock.now();

@@ -1,7 +1,7 @@
 import { z } from 'zod';
 
 import type { FoundModel } from '#actors/model-pool/model-pool.protocol.ts';
-import { contextsDiffer, smallerServersOf } from '#actors/model-pool/server-variants.ts';
+import { largestServersOf, smallerServersOf } from '#actors/model-pool/server-variants.ts';
 import type { GenerationRequest } from '#contract/inference/generation.ts';
 import type { ModelTask } from '#contract/inference/model-task.ts';
 
@@ -57,7 +57,7 @@ export async function startTask(context: InferenceContext, call: EndpointCall, a
     model: found.model.name,
     modelFile: found.model.sha256,
     pool: found.pool,
-    contextsDiffer: contextsDiffer(found),
+    largestOn: largestServersOf(found),
     // Without its truncation, a request would also lose the limits of its parts.
     ...((maxQueryTokens ?? maxDocumentTokens) === undefined ? { wholeTextsOn: smaller } : { notOn: smaller }),
     restartsValues: found.hasUnidentifiedWeights,

@@ -4,7 +4,7 @@ import path from 'node:path';
 import { expect, it } from 'vitest';
 
 import { echoUpstream } from '#tests/support/echo-upstream.ts';
-import { json, type Reply, scriptedHttp } from '#tests/support/scripted-http.ts';
+import { events, json, type Reply, scriptedHttp } from '#tests/support/scripted-http.ts';
 import { userFolder } from '#tests/support/user-folder.ts';
 import { waitUntil } from '#tests/support/wait-until.ts';
 
@@ -49,6 +49,28 @@ it('upstreams that differ without a sign give no mixed table, also when rows are
   await writeFile(path.join(folder, 'in.csv'), tableOf(121));
   expect(JSON.parse((await corpgrid(...COMMAND, '--same-weights')).stdout)).toMatchObject({ reused: 0, sent: 121, failed: 0 });
   expect(await authors()).toEqual({ second: 121 });
+});
+
+it('a row whose answer is cut by the context moves the table to the larger server', async () => {
+  const serverOf = (context: number) =>
+    scriptedHttp({
+      '/v1/models': json({ data: [{ id: 'echo', owned_by: 'vllm', max_model_len: context }] }),
+      '/v1/chat/completions'(response, call) {
+        const isCut = context === 256 && JSON.stringify(call.body).includes('row 1');
+        const choices = [{ delta: { content: `of ${context}` }, finish_reason: isCut ? 'length' : 'stop' }];
+        const usage = { prompt_tokens: isCut ? 255 : 9, completion_tokens: 1 };
+        events([{ choices, usage }, '[DONE]'])(response, call);
+      },
+    });
+  const grid = await startTestGrid();
+  const { corpgrid, folder } = await userFolder(grid, {});
+  for (const [at, context] of [256, 512].entries()) {
+    await grid.startAgent(`pc${at}`, { more: ['--upstream', `${(await serverOf(context)).url}/v1`] });
+    await waitUntil('the machine offers the model', async () => (await grid.client.models())[0]?.replicas.length === at + 1);
+    await writeFile(path.join(folder, 'in.csv'), tableOf(at + 1));
+    expect(await corpgrid(...COMMAND, '--same-weights')).toMatchObject({ code: 0 });
+  }
+  expect(await readFile(path.join(folder, 'out.csv'), 'utf8')).toBe('Text,answer,error\nrow 0,of 512,\nrow 1,of 512,\n');
 });
 
 it('--all-servers uses each upstream', async () => {
@@ -149,4 +171,7 @@ it('only the server with the largest context truncates a text, and it gives all 
     );
     return servers[1].calls.some((call) => JSON.stringify(call.body ?? '').includes('"truncate_prompt_tokens":100'));
   });
+  // The text fits the model, so a client should try again.
+  await servers[0].close();
+  for (let n = 0; n < 3; n++) await expect(grid.client.post('/v1/embeddings', body)).rejects.toThrow(/cannot be (served|reached)/);
 });

@@ -59,7 +59,8 @@ function refusalOf(
 ): OpenAiErrorReply {
   if (code === 'CONTEXT_LENGTH') {
     // An upstream's refusal has no token count.
-    const found = isList || promptTokens === 0 ? reason : `However, your ${param} resulted in ${promptTokens} tokens.`;
+    const found =
+      isList || promptTokens === 0 ? reason.replace(/(?<![.?!])$/, '.') : `However, your ${param} resulted in ${promptTokens} tokens.`;
     const text = `This model's maximum context length is ${contextSize === undefined ? 'exceeded' : `${contextSize} tokens`}. ${found} Please reduce the length of the ${param}${ifTooLong}.`;
     return reply(400, 'context_length_exceeded', text, param);
   }

@@ -41,7 +41,7 @@ export class LineTries {
    * @param mayCome whether a missing model may still appear, or another server may take over
    */
   pauseAfter({ status, body, limitedMs }: LineResponse, mayCome: boolean, random: () => number): number | null {
-    if (status === 200) return null;
+    if (status === 200) return mayCome ? 0 : null;
     const { code, message } = errorIn(body);
     this.reason = message?.replaceAll(/\s+/g, ' ').slice(0, 300);
     // Jitter spreads the retries of lines that were refused together.

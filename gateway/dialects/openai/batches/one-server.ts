@@ -1,3 +1,5 @@
+import { z } from 'zod';
+
 import type { FoundModel, ModelServer } from '#actors/model-pool/model-pool.protocol.ts';
 import { HASHED_ORIGIN } from '#contract/agent/upstream-report.ts';
 import type { Whole } from '#gateway/inference/http-reply.ts';
@@ -12,14 +14,21 @@ const MAX_PATIENCE_MS = 60_000;
 const MIN_PATIENCE_MS = 15_000;
 /** Fewer lines may fail for reasons of their own. */
 const MIN_FAILING_LINES = 3;
+/** A server may end an answer this many tokens before the end of its context. */
+const CONTEXT_MARGIN = 8;
+
+const CutAnswer = z.object({
+  choices: z.tuple([z.object({ finish_reason: z.literal('length') })]),
+  usage: z.object({ total_tokens: z.number() }),
+});
 
 /** Where one try of a line may run. Without `devices`, anywhere. */
 export interface ServerChoice {
   readonly origin: string;
   readonly devices: readonly string[] | undefined;
   readonly hasOthers: boolean;
-  /** The origin for a line that is too long here. */
-  readonly larger: string | undefined;
+  /** The origin for a line that is too long for the `context` here. */
+  readonly larger?: { readonly origin: string; readonly context: number } | undefined;
 }
 
 /** Undefined unless a server has answered. @param lookups the model before and after the request */
@@ -35,6 +44,10 @@ export function originOf(
   // A server that has just started may be in no list.
   return listed?.origin ?? choice?.origin ?? device;
 }
+
+/** A context of 0 is unknown. */
+const isCutAt = (body: object, context: number): boolean =>
+  context > 0 && (CutAnswer.safeParse(body).data?.usage.total_tokens ?? -Infinity) >= context - CONTEXT_MARGIN;
 
 /** A model server is listed as hashed until an answer shows that its agent has not found its weights. */
 const hasOrigin = ({ origin, device }: ModelServer, wanted: string | undefined): boolean => origin === wanted || device === wanted;
@@ -81,7 +94,7 @@ export class OneServer {
     const other = servers.find(
       (server) => server.contextSize > context && !this.#left.has(server.origin) && !this.#left.has(server.device),
     );
-    const larger = other?.origin === HASHED_ORIGIN ? other.device : other?.origin;
+    const larger = other && { origin: other.origin === HASHED_ORIGIN ? other.device : other.origin, context };
     // Without a list, the pool may start further replicas.
     return { origin, hasOthers, larger, devices: origin === HASHED_ORIGIN && !hasOthers ? undefined : devices };
   }
@@ -89,10 +102,10 @@ export class OneServer {
   /** Returns whether the line should wait for another server. One that refuses only a few lines is left only if that repeats no answers. */
   refused(choice: ServerChoice | undefined, line: number, { status, body, limitedMs }: LineResponse): boolean {
     const { code } = errorIn(body);
-    if (code === 'context_length_exceeded' && choice?.larger !== undefined) {
+    if (choice?.larger && (code === 'context_length_exceeded' || isCutAt(body, choice.larger.context))) {
       if (choice.origin !== this.#origin) return true;
-      this.#origin = choice.larger;
-      this.#named = choice.larger;
+      this.#origin = choice.larger.origin;
+      this.#named = choice.larger.origin;
       this.#failingSince = undefined;
       return true;
     }
