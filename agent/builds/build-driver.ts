@@ -154,10 +154,12 @@ async function installPackages(
   if (npm !== undefined) variables['PATH'] += `:${ENVIRONMENT_PATH}/node_modules/.bin`;
   done('npm');
   // On Windows, Python is in the top folder, and would take the folder above for its prefix. The flag refuses a link of a package.
-  if (request.isolated && !workspace.platform.startsWith('win32'))
+  const isWindows = workspace.platform.startsWith('win32');
+  if (request.isolated && !isWindows)
     await writeFile(path.join(workspace.tree, 'pyvenv.cfg'), 'include-system-site-packages = false\n', { flag: 'wx' });
   const lock = { minSystem: workspace.target.minSystem, conda, pip, npm };
-  if (workspace.isCross) return { lock, variables: await finishCrossBuild(workspace) };
+  const isolation = request.isolated && isWindows ? { PYTHONNOUSERSITE: '1' } : undefined;
+  if (workspace.isCross) return { lock, variables: { ...(await finishCrossBuild(workspace)), ...isolation } };
   await finishTree(workspace);
   return { lock, variables };
 }

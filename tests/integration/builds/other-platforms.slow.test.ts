@@ -1,5 +1,5 @@
 import { execFileSync } from 'node:child_process';
-import { mkdirSync, readFileSync } from 'node:fs';
+import { existsSync, mkdirSync, readFileSync } from 'node:fs';
 import path from 'node:path';
 
 import { afterAll, beforeAll, expect, it } from 'vitest';
@@ -13,7 +13,7 @@ import { installedTool } from '#tests/support/builds/build-grid.ts';
 import { archiveOf } from '#tests/support/environments.ts';
 import { type Grid, startGrid } from '#tests/support/grid.ts';
 
-/** An x64 builder makes environments for Linux on ARM, which runs under qemu, and for macOS, which can only be inspected. */
+/** An x64 builder makes environments for Linux on ARM, which runs under qemu, and for macOS and Windows, which can only be inspected. */
 
 const LONG = 600_000;
 const SYSROOT = process.env['CORPGRID_ARM_LIBC'] ?? '/usr/aarch64-linux-gnu';
@@ -28,9 +28,9 @@ beforeAll(async () => {
 }, LONG);
 afterAll(() => grid.end());
 
-async function install(platform: string): Promise<Environment> {
-  const ask = async () =>
-    (await grid.client.post('/api/environments', { environment: { pip: ['pygments', 'markupsafe'] }, platform })) as ProvidedEnvironment;
+async function install(platform: string, more: object = {}): Promise<Environment> {
+  const environment = { pip: ['pygments', 'markupsafe'], ...more };
+  const ask = async () => (await grid.client.post('/api/environments', { environment, platform })) as ProvidedEnvironment;
   const build = await followJob(grid.client, (await ask()).build);
   const { order = expect.unreachable(JSON.stringify(build.reasons)) } = await ask();
   const { url = '', headers } = order.archive.get ?? {};
@@ -38,7 +38,7 @@ async function install(platform: string): Promise<Environment> {
   const folder = path.join(grid.folder, platform);
   mkdirSync(folder);
   const cache = await new EnvironmentCache({ folder, maxBytes: 2 ** 31, now: Date.now }).open();
-  return cache.with({ ...order, archive: archiveOf(bytes, order.id) }, async (environment) => environment);
+  return cache.with({ ...order, archive: archiveOf(bytes, order.id) }, async (installed) => installed);
 }
 
 it('an environment for Linux on ARM runs under qemu', { timeout: LONG }, async () => {
@@ -62,4 +62,9 @@ it('an environment for macOS has unchanged binaries for it, and scripts that run
     expect(read(binary).includes('/corpgrid/env')).toBe(false);
   }
   for (const script of ['bin/pygmentize', 'bin/pip']) expect(read(script).toString()).toMatch(/^#!\/usr\/bin\/env python/);
+});
+
+it('an isolated environment for Windows ignores the user’s packages, and keeps its prefix', { timeout: LONG }, async () => {
+  const { folder, variables } = await install('win32-x64', { isolated: true });
+  expect([variables['PYTHONNOUSERSITE'], existsSync(path.join(folder, 'pyvenv.cfg'))]).toEqual(['1', false]);
 });
