@@ -183,7 +183,8 @@ it('uv gets the times by which it knows an installed project, until a file chang
   const record = '.venv/lib/site-packages/a.dist-info/uv_cache.json';
   const times = './uv -c %.9Z pyproject.toml; ./uv -c %.9W src';
   await shell(`cp /usr/bin/stat uv; mkdir -p $(dirname ${record}); (${times}) > ${record}`);
-  const script = `(${times}) | cmp - ${record} && echo same && echo >> pyproject.toml && (${times}) | cmp -s - ${record}; echo $?`;
+  await shell('mkdir data; cd data; seq 2100 | xargs touch -d 2020-01-01; touch ../.venv/lib/*/*/uv_cache.json');
+  const script = `cat data/*; (${times}) | cmp - ${record} && echo same && echo >> pyproject.toml && (${times}) | cmp -s - ${record}; echo $?`;
   const run = await shell(`corpgrid run -- sh -c '${script}'`);
   expect(run, run.stderr).toMatchObject({ code: 0, stdout: 'same\n1\n', warnings: [] });
 });

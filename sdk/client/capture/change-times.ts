@@ -6,7 +6,6 @@ import { ifPossible } from '#runtime/errors.ts';
 import { isPackageFile } from '../file-rules/secrets.ts';
 import type { SystemTree } from '../installed/system-tree.ts';
 
-const MAX_ENTRIES = 2000;
 /** Of an installed project, or of an interpreter. */
 const UV_RECORD = /\.dist-info\/uv_cache\.json$|\/uv\/interpreter-v\d+\/.+\.msgpack$/;
 
@@ -20,8 +19,7 @@ export function changeTimesOf(used: readonly string[], tree: SystemTree): Captur
   if (records.length === 0) return undefined;
   const recordedAt = Math.max(...records.map((record) => tree.files.get(record)?.changedMs ?? 0));
   const own = used.filter((location) => tree.has(location) && !isPackageFile(location));
-  // uv looks at them before the command starts.
-  const times = own.slice(0, MAX_ENTRIES).flatMap((location): NonNullable<CaptureIndex['changeTimes']> => {
+  const times = own.flatMap((location): NonNullable<CaptureIndex['changeTimes']> => {
     const stats = ifPossible(() => lstatSync(location, { bigint: true }));
     const time = stats?.isDirectory() ? stats.birthtimeNs : stats?.ctimeNs;
     // uv cannot have recorded a later time, which would only change the key of a cached job.
