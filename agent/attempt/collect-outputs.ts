@@ -6,7 +6,7 @@ import type { Collecting, LeftFiles } from '#agent/drivers/driver.ts';
 import { raiseAdvice } from '#agent/drivers/limit-reasons.ts';
 import { quoted } from '#agent/drivers/one-line.ts';
 import { sizeText } from '#contract/data/size-text.ts';
-import type { Capture } from '#contract/environments/capture.ts';
+import { type Capture, OUTER_OUTPUTS } from '#contract/environments/capture.ts';
 import { shellWord } from '#contract/jobs/command-text.ts';
 import { MIB } from '#contract/primitives.ts';
 import { modeOf, withMode } from '#runtime/files/file-entry.ts';
@@ -21,7 +21,7 @@ import { findOutputs, type Found, type FoundFile, type Refuse, refuseUnread, rep
 import { hasOuterLeftovers } from './outer-leftovers.ts';
 import { type OutputEntry, writeFileSet } from './write-file-set.ts';
 
-export interface Collection extends Search, Partial<Collecting>, Pick<LeftFiles, 'linked'> {
+export interface Collection extends Search, Partial<Collecting>, Pick<LeftFiles, 'linked' | 'leftovers'> {
   readonly maxBytes: number;
   /** For a command with a local view. See `TreeFiles.outside`. */
   readonly capture?: Capture | undefined;
@@ -47,6 +47,8 @@ const MAX_NOTES = 10;
 const MAX_NAMED = 3;
 /** A listing without its entries, less the comma that the last one lacks. */
 const LISTING_BYTES = encodeListing([]).length - 1;
+/** What the listing needs for an entry besides its path. */
+const MAX_ENTRY_BYTES = 256;
 const NARROW = 'name the files that you need with --output, or take none with --output none';
 
 const sizeOf = (entry: OutputEntry): number => (entry.type === 'file' ? entry.size : 0);
@@ -86,6 +88,11 @@ export async function collectPartialOutputs(collection: Collection): Promise<voi
 async function findAll(collection: Collection, refuse: Refuse): Promise<Found[]> {
   const { capture, outside, isPartial, discards } = collection;
   const all: Found[] = [];
+  function add(entry: Found): void {
+    const problem = resultEntryProblem(entry.type === 'file' ? { type: 'folder', path: entry.path } : entry);
+    if (problem === null) all.push(entry);
+    else refuse(entry.path, `cannot be collected, because ${problem}`, 'rename it');
+  }
   let isIncomplete = false;
   for (const { search, prefix } of capture ? capturedSearches(collection, capture, outside) : [{ search: collection, prefix: '' }]) {
     const { found, missing, caches, omitsWrites } = await findOutputs(search, (name, problem, fix) => refuse(prefix + name, problem, fix));
@@ -95,13 +102,12 @@ async function findAll(collection: Collection, refuse: Refuse): Promise<Found[]>
       const name = quoted(prefix === '' ? missing[0] : `/${missing[0]}`);
       throw new BadOutput(`the program did not write the declared output ${name}: check its path, or use a wildcard if it is optional`);
     }
-    for (const entry of found.map((each) => ({ ...each, path: prefix + each.path }))) {
-      const problem = resultEntryProblem(entry.type === 'file' ? { type: 'folder', path: entry.path } : entry);
-      if (problem === null) all.push(entry);
-      else refuse(entry.path, `cannot be collected, because ${problem}`, 'rename it');
-    }
+    for (const entry of found) add({ ...entry, path: prefix + entry.path });
   }
   if (discards && all.some(replacesInput) && (isIncomplete || (await hasOuterLeftovers(collection, all)))) discards();
+  const bytes = all.reduce((sum, entry) => sum + entry.path.length + MAX_ENTRY_BYTES + (entry.type === 'file' ? entry.stats.size : 0), 0);
+  for (const { seenAs, location, stats } of (await collection.leftovers?.(collection.maxBytes - bytes)) ?? [])
+    add({ type: 'file', path: OUTER_OUTPUTS + seenAs, location, stats });
   return all;
 }
 

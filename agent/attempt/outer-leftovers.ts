@@ -2,22 +2,12 @@ import { lstatSync, readdirSync } from 'node:fs';
 import path from 'node:path';
 
 import type { LeftFiles } from '#agent/drivers/driver.ts';
+import { WITHOUT_DATA } from '#agent/drivers/process/outside/leftovers.ts';
 import type { TreeFiles } from '#agent/sandbox/process-tree.ts';
 import { ifPossible } from '#runtime/errors.ts';
 import { shareEventLoop } from '#runtime/files/small-files.ts';
 
 import type { Found } from './find-outputs.ts';
-
-/** What compilers, package managers and libraries write by themselves. It holds only compiled code, downloads, fonts and counters. */
-const WITHOUT_DATA = [
-  /\/__pycache__\/[^/]+\.(pyc|nb[ci])$/,
-  /\/(hsperfdata_[^/]+|node-compile-cache\/v[^/]+)\/[\da-f]+$/,
-  /\/fontconfig\/(CACHEDIR\.TAG|[\da-f-]+-le64\.cache-\d+)$/,
-  /\/matplotlib[^/]*\/fontlist-v[\d.]+\.json$/,
-  /\/\.cache\/(go-build|ccache|pip|uv|node-gyp|mesa_shader_cache\w*)\//,
-  /\/\.npm\/(_logs\/|_cacache\/|_update-notifier)|\/\.cargo\/(registry\/|\.global-cache$)/,
-  /\/(go\/(telemetry|pkg\/mod)|\.nv\/ComputeCache)\/|\/\.wget-hsts$/,
-];
 
 export interface Leftovers
   extends Partial<Pick<TreeFiles, 'workdir' | 'tmp' | 'outside' | 'others' | 'readyMs'>>, Pick<LeftFiles, 'linked'> {}

@@ -1,3 +1,5 @@
+import type { Stats } from 'node:fs';
+
 import type { BulkWork } from '#agent/bulk/bulk-work.ts';
 import type { BuildCache } from '#agent/bundle/build-cache.ts';
 import type { FileSnapshot } from '#agent/bundle/file-snapshot.ts';
@@ -136,7 +138,17 @@ export interface OwnLinks {
   readonly realOf: (location: string) => string | undefined;
 }
 
+/** A file that a command has written outside its working directory. */
+export interface LeftFile {
+  /** Its absolute path for the command, and for the agent. */
+  readonly seenAs: string;
+  readonly location: string;
+  readonly stats: Stats;
+}
+
 export interface LeftFiles extends TreeFiles {
+  /** Finds the further files of the result. It gets the bytes that the output limit has left. */
+  readonly leftovers?: ((roomBytes: number) => Promise<LeftFile[]>) | undefined;
   /** Present if the sandbox has created the `links` of the process. */
   readonly linked?: OwnLinks | undefined;
 }

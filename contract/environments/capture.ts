@@ -19,6 +19,8 @@ export const STAND_INS = '.corpgrid-unsent';
 export const CAPTURE_INDEX = `${STAND_INS}.json`;
 /** The folder of a result that has the outputs from outside the working directory, at their absolute paths. */
 export const OUTER_OUTPUTS = 'outside-project';
+/** Whether a path of a result is below that folder. */
+export const isOuterOutput = (name: string): boolean => name.startsWith(`${OUTER_OUTPUTS}/`);
 /** The sandbox needs these folders for itself. */
 export const RESERVED_PATH = /^\/(proc|sys|dev|run|corpgrid)(\/|$)/;
 

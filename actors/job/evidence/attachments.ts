@@ -1,4 +1,5 @@
 import type { JobSummary } from '#contract/api/live.ts';
+import { isOuterOutput } from '#contract/environments/capture.ts';
 import { linkedPath } from '#contract/jobs/results-layout.ts';
 import type { ObjectRef } from '#contract/primitives.ts';
 import { deliveredAttachment, type DeliveredAttachment } from '#contract/receipts/receipt.ts';
@@ -10,6 +11,7 @@ import type { Store } from '#store/store.ts';
 import { type Evidence, resultOf } from './manifest.ts';
 import { type EvidenceSource, readEvidence } from './read-evidence.ts';
 
+type Listing = { readonly entries: readonly Entry[]; readonly deleted: readonly string[] };
 type JobAttachment = ObjectRef & { readonly unverified: boolean };
 
 /** The attachments of those shards that have a result with one, by shard. They are the ones that the shards' receipts name. */
@@ -29,15 +31,26 @@ export function attachmentsIn({
   return attachments;
 }
 
+async function listingOf(objects: EvidenceSource['objects'], { attachment, attachmentBytes }: VoteRow): Promise<Listing> {
+  const source = attachmentBytes ? [attachmentBytes] : attachment && (await objects.open(attachment.sha256))?.stream;
+  return source === undefined ? { entries: [], deleted: [] } : readFileSet(source, ({ entries, deleted }) => ({ entries, deleted }));
+}
+
+/** Whether the file sets of a shard's votes differ in more than the files that were left outside the working directory. */
+export async function differsInProject(objects: EvidenceSource['objects'], { votes }: DeliveredAttachment<VoteRow>): Promise<boolean> {
+  const listings = await Promise.all(votes.map((vote) => listingOf(objects, vote)));
+  const texts = listings.map(({ entries, deleted }) => JSON.stringify([entries.filter(({ path }) => !isOuterOutput(path)), deleted]));
+  return new Set(texts).size > 1;
+}
+
 /**
  * The paths whose entries are equal in the differing file sets of a shard's votes. A deletion is never among them, because it may be one
  * half of a move.
  */
 export async function agreedPaths(objects: EvidenceSource['objects'], { votes }: DeliveredAttachment<VoteRow>): Promise<string[]> {
   let agreed: string[] | undefined;
-  for (const { attachment, attachmentBytes } of votes) {
-    const source = attachmentBytes ? [attachmentBytes] : attachment && (await objects.open(attachment.sha256))?.stream;
-    const entries = source === undefined ? [] : await readFileSet(source, (listing) => listing.entries);
+  for (const vote of votes) {
+    const { entries } = await listingOf(objects, vote);
     const own = new Set(entries.map((entry) => JSON.stringify(entry)));
     agreed = (agreed ?? [...own]).filter((entry) => own.has(entry));
   }

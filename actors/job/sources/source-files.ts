@@ -1,3 +1,4 @@
+import { isOuterOutput } from '#contract/environments/capture.ts';
 import { MAX_SOURCE_FILES } from '#contract/jobs/job-sources.ts';
 import { mapShardCount, shardCount } from '#contract/jobs/job-spec.ts';
 import { entryCollisions, lastStepFolders, shardFolder, stdoutName } from '#contract/jobs/results-layout.ts';
@@ -9,7 +10,7 @@ import { sha256Hex } from '#runtime/identity/digest.ts';
 import { mapBounded } from '#runtime/map-bounded.ts';
 import type { JobRow } from '#store/rows.ts';
 
-import { attachmentsIn } from '../evidence/attachments.ts';
+import { attachmentsIn, differsInProject } from '../evidence/attachments.ts';
 import { provingVotes } from '../evidence/proving-votes.ts';
 import { type EvidenceSource, groupsByComparator } from '../evidence/read-evidence.ts';
 import { outputsIn } from '../small-outputs.ts';
@@ -142,7 +143,7 @@ async function* filesIn(
   if (job.spec.changes === true) {
     const groups = await groupsByComparator(objects, job, votes);
     for (const [shard, delivered] of attachmentsIn({ shards, votes, ...(groups && { groups }) })) {
-      if (delivered.isUnverified) throw unverified(job, shard);
+      if (delivered.isUnverified && (await differsInProject(objects, delivered))) throw unverified(job, shard);
       parts.push({ shard, ref: delivered.ref, kind: 'changes', inVote: delivered.vote.attachmentBytes });
     }
   }
@@ -174,7 +175,8 @@ async function* filesIn(
     for (const path of deleted) allDeleted.add(path);
     for (const entry of entries) {
       const folderModes = parentsOf(entry.path).map((parent) => modes.get(parent) ?? 0o755);
-      yield { path: entry.path, entry, object, offset, modifiedAt, folderModes, output };
+      if (kind !== 'changes' || !isOuterOutput(entry.path))
+        yield { path: entry.path, entry, object, offset, modifiedAt, folderModes, output };
       if (entry.type === 'file') offset += entry.size;
     }
   }

@@ -138,7 +138,9 @@ class GivenFiles {
     this.#command = command;
     this.#workdir = work;
     const links = borrowed.tree.files().seenAs?.filter((each) => each === borrowed.captured?.view.enteredPath) ?? [];
-    this.#own = ['/tmp', '/etc', ...[work, ...links, ...(borrowed.captured?.view.scope === undefined ? [] : [home])].flatMap(stepsOf)];
+    const scope = borrowed.captured?.view.scope;
+    const ofUser = [...(scope === undefined ? [] : [home]), ...(scope === 'user' ? ['/var/tmp'] : [])];
+    this.#own = ['/tmp', '/etc', ...[work, ...links, ...ofUser].flatMap(stepsOf)];
   }
 
   has(location: string): boolean {

@@ -25,7 +25,7 @@ import { machineDifferences } from './machine-differences.ts';
 import { maskText } from './mask-secrets.ts';
 import { MemoryGuard } from './memory-guard.ts';
 import { isOomVictim, OOM_REASON } from './oom-kills.ts';
-import { lostResults, tmpWarnings } from './outside/outside-results.ts';
+import { leftoverSource, lostResults, tmpWarnings } from './outside/outside-results.ts';
 import { OVERLAY_PROBLEMS } from './overlay-layers.ts';
 import { createProgramOutput, type ProgramOutput } from './program-output.ts';
 import type { Repeating } from './repeat.ts';
@@ -149,14 +149,14 @@ async function outcomeOf(ran: FinishedRun, borrowed: BorrowedSandbox, { request,
   // An error caused by the sandbox gets a warning, because a script without `set -e` succeeds in spite of it.
   const limit = (own && ownLimitIn(ran.stderr)) ?? architectureLimitIn(end, ran.stderr);
   if (limit !== undefined) noteWriterFor(request)(`warning: ${limit}`);
-  const problem = await collectAll(borrowed, request, ran.observed);
+  const problem = await collectAll(borrowed, request, ran);
   if (problem !== null) return keepStdout(ran, request).then(() => failed(problem));
   const { process, outputPath, attachmentPath = '' } = request;
   const changes = process?.collectChanges && lstatSync(attachmentPath, { throwIfNoEntry: false });
   const attachment = changes ? { size: changes.size } : ran.attachment;
   if (process?.warn !== undefined) {
     const hasResult = process.collect === undefined ? ran.stdout !== '' || changes !== undefined : !isEmptyFileSet(lstatSync(outputPath));
-    for (const warning of tmpWarnings(borrowed, process, { ...ran, hasResult })) warn(request, warning);
+    for (const warning of await tmpWarnings(borrowed, process, ran, hasResult)) warn(request, warning);
   }
   return { ok: true, ...measured, ...(bytes && { bytes }), ...(attachment && { attachment }) };
 }
@@ -338,9 +338,13 @@ function warn({ process }: PreparedAttempt, { code, text }: ShardWarning): void 
   });
 }
 
+function logLine({ log, process }: PreparedAttempt, text: string): void {
+  log?.('stderr', Buffer.from(`corpgrid: ${oneLine(maskText(text, process?.secrets ?? []))}\n`));
+}
+
 function noteWriterFor(request: PreparedAttempt): (text: string) => void {
   return (text) => {
-    request.log?.('stderr', Buffer.from(`corpgrid: ${oneLine(maskText(text, request.process?.secrets ?? []))}\n`));
+    logLine(request, text);
     // The line also becomes a warning, because users do not read the logs of many shards.
     warn(request, { code: 'logged', text: text.replace(/^warning: /, '') });
   };
@@ -357,21 +361,22 @@ async function collectFailed({ tree, linked }: BorrowedSandbox, request: Prepare
 }
 
 /** Like `collect`, but results outside the working directory are a problem too, unless the job has narrowed its files and gets some. */
-async function collectAll(borrowed: BorrowedSandbox, request: PreparedAttempt, observed: Observed[]): Promise<string | null> {
+async function collectAll(borrowed: BorrowedSandbox, request: PreparedAttempt, ran: FinishedRun): Promise<string | null> {
   const { process, outputPath } = request;
-  const discards = (): void => void observed.push({ kind: 'discarded', subject: '', detail: '' });
-  const lost = process && (process.collect ?? process.collectChanges) ? await lostResults(borrowed, process, observed) : null;
-  if (lost === null) return collect(borrowed, request, discards);
+  const lost = process && (process.collect ?? process.collectChanges) ? await lostResults(borrowed, process) : null;
+  if (lost === null) return collect(borrowed, request, ran);
   if (process?.session !== undefined) {
     warn(request, { code: 'outside', text: lost.text });
-    return collect(borrowed, request, discards);
+    return collect(borrowed, request, ran);
   }
   if (process?.collect === undefined || lost.isDeclared) return lost.text;
-  return (await collect(borrowed, request, discards)) ?? (isEmptyFileSet(lstatSync(outputPath)) ? lost.text : null);
+  return (await collect(borrowed, request, ran)) ?? (isEmptyFileSet(lstatSync(outputPath)) ? lost.text : null);
 }
 
 /** Returns why the result could not be made from the program's files, or null. */
-async function collect({ tree, linked }: BorrowedSandbox, request: PreparedAttempt, discards: () => void): Promise<string | null> {
+async function collect(borrowed: BorrowedSandbox, request: PreparedAttempt, ran: FinishedRun): Promise<string | null> {
+  const { tree, linked } = borrowed;
+  const discards = (): void => void ran.observed.push({ kind: 'discarded', subject: '', detail: '' });
   const { process, outputPath, limits, explain } = request;
   if (process?.collect !== undefined) unlinkSync(outputPath);
   const tooLarge = (bytes: number): void => explain?.(exceeded('outputMiB', limits.outputMiB, Math.ceil(bytes / MIB)));
@@ -382,7 +387,8 @@ async function collect({ tree, linked }: BorrowedSandbox, request: PreparedAttem
       discards: process?.record && discards,
       warn: (warning: ShardWarning) => warn(request, warning),
     };
-    return (await (process?.collect ?? process?.collectChanges)?.({ ...tree.files(), linked }, collecting)) ?? null;
+    const leftovers = process && leftoverSource(borrowed, process, ran, (text) => logLine(request, text));
+    return (await (process?.collect ?? process?.collectChanges)?.({ ...tree.files(), linked, leftovers }, collecting)) ?? null;
   } catch (error) {
     const { code, message } = error as NodeJS.ErrnoException;
     if (MACHINE_ERRORS.has(code)) throw error;

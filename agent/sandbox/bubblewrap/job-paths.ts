@@ -39,7 +39,7 @@ export interface JobPaths {
   readonly outer: readonly Mount[];
   readonly unplaced: readonly OuterTree[];
   readonly clientPaths: readonly ClientPath[];
-  /** The home folder and the folders above the job's paths, from the top down. One that has any of `others` below it is read-only. */
+  /** The home folder, /var/tmp and the folders above the job's paths, from the top down. One that has any of `others` below it is read-only. */
   readonly folders: readonly { readonly target: string; readonly isWritable: boolean }[];
 }
 
@@ -124,7 +124,8 @@ export function placeJob(given: readonly string[], options: TreeOptions, placesO
     top.kind === 'link' && placesOuter && isUnused(`/${top.path}`) ? [[`/${top.path}`, path.resolve('/', top.target).slice(1) || '.']] : [],
   );
   const placedTops = [...topFolders, ...topLinks.map(([location]) => location)];
-  const folders = [...new Set([...ends.flatMap(foldersAbove), ...ownHome, ...topFolders])]
+  const temporary = user?.scope === 'user' && isOutside('/var/tmp') ? ['/var/tmp'] : [];
+  const folders = [...new Set([...ends.flatMap(foldersAbove), ...ownHome, ...topFolders, ...temporary])]
     .sort()
     .map((target) => ({ target, isWritable: user !== undefined && !hasOthersIn(target) }));
   const linksWork =

@@ -114,7 +114,7 @@ export async function planCapturedRoot(
   );
   for (const mount of repeated) await create(mount.target, (at) => createMountPoint(mount, at));
   for (const name of paths.topFolders) await createFolder(name);
-  const toHome = paths.folders.map(({ target }) => target);
+  const toHome = paths.folders.flatMap(({ target }) => [...foldersAbove(target), target]);
   // The job may have a link on the way to its home folder, and its files where that leads.
   if (user !== undefined && toHome.every((name) => own.has(name) || (entries.get(name.slice(1))?.kind ?? 'folder') === 'folder'))
     for (const name of toHome) await createFolder(name);

@@ -202,7 +202,7 @@ sub check_right_to_create {
   return note('denied', $path);
 }
 
-# A file in /tmp or a hidden folder that is written and never read may be a result (results-in-tmp.ts, named-results.ts).
+# A file in /tmp or a hidden folder that is written and never read may be a result (leftovers.ts).
 sub follow_temporary {
   my ($path, $flags) = @_;
   return if in_work($path);

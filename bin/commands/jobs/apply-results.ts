@@ -97,6 +97,8 @@ export async function applyResults(client: GridClient, found: JobSummary, option
       signal,
       say: options.json === true ? () => {} : print,
     });
+    if (applied.outside !== undefined)
+      note(onOneLine(`${CLI} results ${shortId(job.id)} downloads the files from outside the project: ${listed(applied.outside)}`));
     if (options.json === true) printJson({ job: job.id, ...applied });
     if (!job.session && job.state !== 'done' && options.partial !== true) {
       note(`job ${shortId(job.id)} is ${job.state}, so only the changes of its successful shards were applied`);

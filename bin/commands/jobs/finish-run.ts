@@ -163,7 +163,8 @@ async function deliverOne(
     // What cannot be applied arrives as it does without --apply.
     const hasResults = job.counts.provisional + job.counts.sealed > 0 || job.shards > 1;
     const isHeldBack = project !== undefined && isWrong && hasResults;
-    const hasUnapplied = isHeldBack || (applied !== undefined && applied.refused.length + applied.failed.length > 0);
+    const hasUnapplied =
+      isHeldBack || (applied !== undefined && [...applied.refused, ...applied.failed, ...(applied.outside ?? [])].length > 0);
     const saves = staging !== undefined && (hasFiles || hasUnapplied || (needsFolder && hasResults));
     const results = saves ? await download(client, job, folder, signal, true, staging) : undefined;
     for (const line of [

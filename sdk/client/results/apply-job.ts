@@ -6,7 +6,7 @@ import { isOver } from '#contract/api/job-status.ts';
 import type { JobSummary } from '#contract/api/live.ts';
 import { shardLabel, type ShardReport, unverifiedTest } from '#contract/api/shard-reports.ts';
 import { followLinks } from '#contract/data/input-links.ts';
-import { CAPTURED_ROOT, OUTER_OUTPUTS } from '#contract/environments/capture.ts';
+import { CAPTURED_ROOT, isOuterOutput, OUTER_OUTPUTS } from '#contract/environments/capture.ts';
 import { ABSENT, type Change, filesOf, FOLDER, type Item, versionOf } from '#contract/exec/workspace.ts';
 import { ifPossible } from '#runtime/errors.ts';
 import { type Entry, type FileEntry, inputModeOf, modeOf } from '#runtime/files/file-entry.ts';
@@ -57,6 +57,7 @@ export async function applyJob(client: GridClient, job: JobSummary, folder: stri
   const inputs = new Map<string, ShardInputs>();
   const all: ShardChange[] = [];
   const refused: Refusal[] = [];
+  const outside: string[] = [];
   const stagedFiles: string[] = [];
   const modes = new Map<Item, number>();
   const links = new Map<string, Item>();
@@ -78,7 +79,12 @@ export async function applyJob(client: GridClient, job: JobSummary, folder: stri
         const inputsOfShard = inputs.get(source) ?? (await inputsOf(client, source, signal));
         inputs.set(source, inputsOfShard);
         const inputAt = await inputsOfShard.of(shard, origin?.root ?? folder);
-        const entries = atRealPaths(named, inputAt);
+        const isLeftover = ({ path }: Entry): boolean => attachment?.kind === 'files' && isOuterOutput(path) && !inputAt(path);
+        outside.push(...named.filter(isLeftover).map(({ path }) => path.slice(OUTER_OUTPUTS.length)));
+        const entries = atRealPaths(
+          named.filter((entry) => !isLeftover(entry)),
+          inputAt,
+        );
         const isUnedited = (path: string): boolean =>
           timeOf(folder, path) <= (recallOrigin(inheritedFrom ?? job.id)?.packedAt ?? job.submittedAt);
         const versionAt = (path: string): string =>
@@ -175,7 +181,12 @@ export async function applyJob(client: GridClient, job: JobSummary, folder: stri
       rememberAppliedJob(job.id, { folder, writer: job.id, paths: [...new Set([...done, ...made.map(({ path }) => path)])] });
       return outcome;
     }, signal);
-    return { ...applied, refused: [...applied.refused, ...refused, ...conflicts], formerVersions };
+    return {
+      ...applied,
+      refused: [...applied.refused, ...refused, ...conflicts],
+      formerVersions,
+      ...(outside.length > 0 && { outside: [...new Set(outside)] }),
+    };
   } finally {
     await staging.removeLarge();
     await staging.remove();

@@ -34,6 +34,8 @@ export interface AppliedChanges {
   readonly failed: readonly { readonly path: string; readonly reason: string }[];
   /** For a job whose results may leave out a written file: the folder that keeps the deleted and replaced files. */
   readonly formerVersions?: string | undefined;
+  /** For a job: the files that its shards have left in temporary and hidden folders outside the project. Only a download has them. */
+  readonly outside?: readonly string[];
 }
 
 /** The changes of a session or a job. */

@@ -3,19 +3,17 @@ import path from 'node:path';
 
 import { hasTime, type Observed, type WorkEntry } from '#agent/sandbox/process-tree.ts';
 import type { ShardWarning } from '#contract/agent/attempt-report.ts';
-import { OUTER_OUTPUTS } from '#contract/environments/capture.ts';
 import { shellWord } from '#contract/jobs/command-text.ts';
-import { declaredBy } from '#contract/jobs/results-layout.ts';
 import { ifPossible } from '#runtime/errors.ts';
 import { escapeGlob } from '#runtime/files/glob.ts';
 import { parentsOf } from '#runtime/files/relative-path.ts';
 
-import type { PreparedProcess } from '../../driver.ts';
+import type { LeftFiles, PreparedProcess } from '../../driver.ts';
 import type { BorrowedSandbox } from '../sandbox-pool.ts';
+import { findLeftovers, type Leftover } from './leftovers.ts';
 import { writesBehindLinks } from './linked-writes.ts';
-import { namedResults } from './named-results.ts';
 import { leadsToUser, outerWrites } from './outer-writes.ts';
-import { resultsInTmp } from './results-in-tmp.ts';
+import { returnedLeftovers } from './returned-leftovers.ts';
 import { presentLinksOf, sharedLinksOf } from './shared-links.ts';
 
 /** Finds the results that a successful command has left outside its working directory. */
@@ -27,12 +25,8 @@ interface Ended {
   /** The last bytes of the command's stdout and stderr. */
   readonly stdout: string;
   readonly stderr: string;
-  /** The user gets any text or file from the command. */
-  readonly hasResult: boolean;
   readonly observed: readonly Observed[];
 }
-
-const unreadIn = (observed: readonly Observed[]): string[] => observed.flatMap(({ kind, subject }) => (kind === 'unread' ? subject : []));
 
 /** In a captured job, a folder of inputs may be a link. The inputs are then where it leads. */
 function isBelowLink({ own }: BorrowedSandbox, name: string): boolean {
@@ -57,28 +51,20 @@ function foldersOf({ tree: { environment } }: BorrowedSandbox): string[] {
   return [environment['PWD'] ?? '', environment['HOME'] ?? ''];
 }
 
-/**
- * Says which results outside the working directory would be lost, if any. `isDeclared`: a link of the working directory makes them
- * outputs.
- */
-export async function lostResults(
-  borrowed: BorrowedSandbox,
-  process: PreparedProcess,
-  observed: readonly Observed[],
-): Promise<{ readonly text: string; readonly isDeclared: boolean } | null> {
+/** Returns a test of whether a path outside the working directory is as the command got it, or is collected through a link. */
+function inputTest(borrowed: BorrowedSandbox): (location: string, stats: Stats) => boolean {
   const { tree, captured, shared } = borrowed;
-  const { outputs = [] } = process;
   const { outside, seenAs = [] } = tree.files();
-  if (outside === undefined || captured === undefined) return null;
+  if (outside === undefined || captured === undefined) return (location) => isLinkedInput(borrowed, location);
   const { ends: sharedEnds, targetOf } = sharedLinksOf(captured);
   const present = presentLinksOf(tree.files(), captured);
   const isKept = (link: string): boolean => present.targetOf(link) === targetOf(link);
   const collectedEnds = [...new Set([...sharedEnds].flatMap(([link, end]) => (isKept(link) ? end : [])))];
   let movedByName: Map<string, WorkEntry[]> | undefined;
-  function isInput(location: string, stats: Stats): boolean {
+  return (location, stats) => {
     const { size, mtimeMs } = stats;
     if (isLinkedInput(borrowed, location) || collectedEnds.some((end) => leadsToUser([location], end))) return true;
-    const original = captured?.plan.entries.get(location.slice(1));
+    const original = captured.plan.entries.get(location.slice(1));
     // The sandbox has links of its own in the root, and gives those of an image the default time.
     if (stats.isSymbolicLink())
       return original?.kind === 'link' || hasTime(mtimeMs, undefined) || seenAs.includes(location) || location.lastIndexOf('/') === 0;
@@ -90,22 +76,29 @@ export async function lostResults(
       (entry) => path.posix.basename(entry.path),
     );
     return movedByName.get(path.posix.basename(location))?.some(({ time }) => hasTime(mtimeMs, time)) === true;
-  }
-  const { scope, hasOuterOutputs, workdir, home } = captured.view;
+  };
+}
+
+/**
+ * Says which results outside the working directory would be lost, if any. `isDeclared`: a link of the working directory makes them
+ * outputs.
+ */
+export async function lostResults(
+  borrowed: BorrowedSandbox,
+  { outputs = [] }: PreparedProcess,
+): Promise<{ readonly text: string; readonly isDeclared: boolean } | null> {
+  const { tree, captured } = borrowed;
+  const { outside } = tree.files();
+  if (outside === undefined || captured === undefined) return null;
+  const { scope, hasOuterOutputs } = captured.view;
+  const isInput = inputTest(borrowed);
   const linked = await writesBehindLinks(tree.files(), captured, isInput, outputs);
   // A folder in /tmp is not temporary if the shard's own files are in it. A hidden one may have the caches of other programs.
-  const ends = [...(borrowed.linked?.outerTargets ?? []), ...sharedEnds].map(([, end]) => end).filter((end) => !end.includes('/.'));
+  const ends = [...(borrowed.linked?.outerTargets ?? []), ...sharedLinksOf(captured).ends]
+    .map(([, end]) => end)
+    .filter((end) => !end.includes('/.'));
   const collected = hasOuterOutputs === true ? outputs : [];
-  function isLost(location: string): boolean {
-    const stats = leadsToUser([location], workdir) ? undefined : ifPossible(() => lstatSync(outside + location));
-    // The sandbox notes neither the start of a program nor a read before the last write.
-    const isUnused =
-      stats?.isFile() === true && stats.size > 0 && !(stats.mode & 0o100) && stats.atimeMs <= (stats.birthtimeMs || Infinity);
-    return isUnused && !isInput(location, stats) && !declaredBy(collected)(OUTER_OUTPUTS + location);
-  }
-  const named = scope === 'project' ? [] : namedResults(process, unreadIn(observed), home).flatMap((each) => present.realOf(each) ?? []);
-  const visible = linked?.locations ?? (await outerWrites(outside, isInput, [...foldersOf(borrowed), ...ends], collected));
-  const names = linked?.locations ?? [...new Set([...visible, ...named.filter(isLost).sort()])];
+  const names = linked?.locations ?? (await outerWrites(outside, isInput, [...foldersOf(borrowed), ...ends], collected));
   if (names.length === 0) return null;
   const patterns = new Set(names.map((name) => `${escapeGlob(path.posix.dirname(name))}/*${escapeGlob(path.posix.extname(name))}`));
   const flags = [...patterns].slice(0, MAX_NAMED_FILES).map((pattern) => `--output ${shellWord(pattern)}`);
@@ -115,29 +108,49 @@ export async function lostResults(
   return { text: `the command wrote ${listOf(names)} outside the working directory: ${input}${fix}`, isDeclared: linked !== undefined };
 }
 
-/** Any other file in /tmp may as well be temporary, so it gets only a warning. */
-export function tmpWarnings(
-  borrowed: BorrowedSandbox,
-  { argv = [], outputs = [] }: PreparedProcess,
-  { stdout, stderr, observed, hasResult }: Ended,
-): ShardWarning[] {
-  const unread = unreadIn(observed);
+function leftoversOf(borrowed: BorrowedSandbox, { stdout, stderr, observed }: Ended): Promise<Leftover[]> {
   const { tree, captured } = borrowed;
-  // With a local view, /tmp may also have the user's folders, unchanged copies, and outputs.
-  const isOfCapture = (name: string): boolean =>
-    tree.files().outside !== undefined &&
-    (leadsToUser(foldersOf(borrowed), name.split('/', 3).join('/')) ||
-      (captured !== undefined &&
-        sharedLinksOf(captured)
-          .ends.values()
-          .some((end) => leadsToUser([name], end))) ||
-      (captured?.view.hasOuterOutputs === true && declaredBy(outputs)(OUTER_OUTPUTS + name)) ||
-      hasTime(
-        ifPossible(() => lstatSync(`${tree.files().outside}${name}`).mtimeMs) ?? NaN,
-        captured?.plan.entries.get(name.slice(1))?.time,
-      ));
-  const found = resultsInTmp(tree.files().tmp, { argv, printed: stdout + stderr, hasResult, unread });
-  const left = found.map((name) => `/tmp/${name}`).filter((name) => !isOfCapture(name) && !isLinkedInput(borrowed, name));
+  const hasUserPaths = tree.files().outside !== undefined;
+  return findLeftovers({
+    ...tree.files(),
+    home: (hasUserPaths && tree.environment['HOME']) || '/tmp',
+    folders: hasUserPaths ? foldersOf(borrowed) : [],
+    umask: captured?.view.umask,
+    printed: stdout + stderr,
+    unread: observed.flatMap(({ kind, subject }) => (kind === 'unread' ? subject : [])),
+    isInput: inputTest(borrowed),
+  });
+}
+
+/** A command that starts like its user's gets its leftovers back, unless the job has chosen other outputs. */
+const startsLikeUser = ({ captured }: BorrowedSandbox, { session }: PreparedProcess): boolean =>
+  captured !== undefined && captured.view.scope !== 'project' && session === undefined;
+
+/** `LeftFiles.leftovers` of a successful command. `log` gets a line about what is left out. */
+export function leftoverSource(
+  borrowed: BorrowedSandbox,
+  process: PreparedProcess,
+  ended: Ended,
+  log: (text: string) => void,
+): LeftFiles['leftovers'] {
+  if (!startsLikeUser(borrowed, process) || process.collect !== undefined) return undefined;
+  return async (roomBytes) => {
+    const { files, omitted } = await returnedLeftovers(await leftoversOf(borrowed, ended), borrowed, process, ended.observed, roomBytes);
+    if (omitted.length > 0) log(`${listOf(omitted)} counts as scratch data. To get it, write it to the working directory`);
+    return files;
+  };
+}
+
+/** For any other command. If the user gets any text or file from it, only the files that it never read back count. */
+export async function tmpWarnings(
+  borrowed: BorrowedSandbox,
+  process: PreparedProcess,
+  ended: Ended,
+  hasResult: boolean,
+): Promise<ShardWarning[]> {
+  const all = startsLikeUser(borrowed, process) ? [] : await leftoversOf(borrowed, ended);
+  const likely = all.filter(({ doubts, isLog, isRead }) => doubts.length === 0 && !isLog && !(hasResult && isRead));
+  const left = likely.flatMap(({ seenAs, top }) => (/^\/tmp\/[^/]+$/.test(top) ? seenAs : []));
   const text = `the command wrote ${listOf(left)}, but /tmp is discarded. Write to the working directory`;
   return left.length === 0 ? [] : [{ code: 'temporary', text }];
 }

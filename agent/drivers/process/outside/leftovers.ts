@@ -1,0 +1,97 @@
+import { lstatSync, readdirSync, type Stats } from 'node:fs';
+import path from 'node:path';
+
+import type { TreeFiles } from '#agent/sandbox/process-tree.ts';
+import { isHomeCache } from '#contract/environments/machine-paths.ts';
+import { ifPossible } from '#runtime/errors.ts';
+import { shareEventLoop } from '#runtime/files/small-files.ts';
+
+import type { LeftFile } from '../../driver.ts';
+import { CACHE_TAGS } from '../working-directory.ts';
+import { leadsToUser } from './outer-writes.ts';
+
+/** Finds the files that a command has left in temporary and hidden folders, where results lie between the files of programs. */
+
+/** What compilers, package managers and libraries write by themselves. It holds only compiled code, downloads, fonts and counters. */
+export const WITHOUT_DATA = [
+  /\/__pycache__\/[^/]+\.(pyc|nb[ci])$/,
+  /\/(hsperfdata_[^/]+|node-compile-cache\/v[^/]+)\/[\da-f]+$/,
+  /\/fontconfig\/(CACHEDIR\.TAG|[\da-f-]+-le64\.cache-\d+)$/,
+  /\/matplotlib[^/]*\/fontlist-v[\d.]+\.json$/,
+  /\/\.cache\/(go-build|ccache|pip|uv|node-gyp|mesa_shader_cache\w*)\//,
+  /\/\.npm\/(_logs\/|_cacache\/|_update-notifier)|\/\.cargo\/(registry\/|\.global-cache$)/,
+  /\/(go\/(telemetry|pkg\/mod)|\.nv\/ComputeCache)\/|\/\.wget-hsts$/,
+];
+const SOFTWARE_IN_HOME = /^(go|Library|\.local\/(bin|lib\w*))$/;
+/** Hidden files, caches, locks, libraries, and the random numbers of Java's names. */
+const OF_PROGRAM = /^\.|cache|^torchinductor_|(^|[._-])(lock|pid|tmp|so)$|\d{15}/i;
+const LOG = /(^|[._-])(logs?|(std)?err)$/i;
+
+export interface Leftover extends LeftFile {
+  /** The outermost of its folders that the command may have made, or else the file. */
+  readonly top: string;
+  /** The names on its path that are typical of the files that programs keep for themselves. */
+  readonly doubts: readonly string[];
+  readonly isLog: boolean;
+  /** False only if it is certain that nothing has read the file since its last change. */
+  readonly isRead: boolean;
+}
+
+export interface LeftoverSearch extends Pick<TreeFiles, 'tmp' | 'outside' | 'readyMs'> {
+  readonly home: string;
+  /** The user's folders, which are neither hidden nor temporary. */
+  readonly folders: readonly string[];
+  readonly umask?: number | undefined;
+  /** The last bytes of the command's stdout and stderr. */
+  readonly printed: string;
+  /** The files that a watched command last opened only for writing. */
+  readonly unread: readonly string[];
+  readonly isInput: (seenAs: string, stats: Stats) => boolean;
+}
+
+/** `mkstemp` and `mkdtemp` make private entries. A program that prints such a name has saved something there. */
+function isTemporary(name: string, { mode }: Stats, { umask = 0, printed }: LeftoverSearch): boolean {
+  const isPrivate = (mode & 0o044) === 0 && ((umask & 0o044) !== 0o044 || /^R?tmp|^pytest-of-/.test(name));
+  return isPrivate && !printed.includes(`/${name}`);
+}
+
+/** It follows no link, and leaves out empty files, caches, and programs that the command has built and started. */
+export async function findLeftovers(search: LeftoverSearch): Promise<Leftover[]> {
+  const { tmp, outside, readyMs = 0, home, unread, isInput } = search;
+  const ofTools = ['.config', '.local/share'].map((name) => `${home}/${name}`);
+  const shared = [...search.folders, ...ofTools, '/tmp', '/var/tmp'];
+  const onDisk = (seenAs: string): string => (outside === undefined ? path.join(tmp, seenAs.slice('/tmp'.length)) : outside + seenAs);
+  function isRead(seenAs: string, { atimeMs, mtimeMs }: Stats): boolean {
+    if (atimeMs > mtimeMs) return true;
+    if (unread.includes(seenAs) || unread.includes(onDisk(seenAs))) return false;
+    // The listing has just updated the folder's access time, unless the disk is mounted with `noatime`.
+    const folder = lstatSync(path.dirname(onDisk(seenAs)));
+    return atimeMs === mtimeMs || folder.atimeMs < folder.mtimeMs;
+  }
+
+  const found: Leftover[] = [];
+  const folders: Pick<Leftover, 'seenAs' | 'top' | 'doubts'>[] = [{ seenAs: outside === undefined ? '/tmp' : '', top: '', doubts: [] }];
+  for (const folder of folders) {
+    const names = ifPossible(() => readdirSync(onDisk(folder.seenAs))) ?? [];
+    if (folder.top !== '' && names.some((name) => CACHE_TAGS.has(name))) continue;
+    for (const name of names) {
+      await shareEventLoop();
+      const seenAs = `${folder.seenAs}/${name}`;
+      const stats = ifPossible(() => lstatSync(onDisk(seenAs)));
+      if (stats?.isDirectory() && leadsToUser(shared, seenAs)) {
+        folders.push({ ...folder, seenAs });
+        continue;
+      }
+      const inHome = seenAs.startsWith(`${home}/`) ? seenAs.slice(home.length + 1) : '';
+      if (stats === undefined || isHomeCache(inHome) || SOFTWARE_IN_HOME.test(inHome) || isTemporary(name, stats, search)) continue;
+      if (WITHOUT_DATA.some((pattern) => pattern.test(stats.isDirectory() ? `${seenAs}/` : seenAs))) continue;
+      const isDoubtful = OF_PROGRAM.test(name) || ofTools.includes(folder.seenAs);
+      const entry = { seenAs, top: folder.top || seenAs, doubts: isDoubtful ? [...folder.doubts, name] : folder.doubts };
+      if (stats.isDirectory()) folders.push(entry);
+      if (!stats.isFile() || stats.size === 0 || (outside !== undefined && stats.ctimeMs < readyMs) || isInput(seenAs, stats)) continue;
+      const file = { ...entry, location: onDisk(seenAs), stats, isLog: LOG.test(name), isRead: isRead(seenAs, stats) };
+      if (!(file.isRead && stats.mode & 0o100)) found.push(file);
+    }
+  }
+  return found.sort((a, b) => (a.seenAs < b.seenAs ? -1 : 1));
+}

@@ -1,0 +1,97 @@
+import { afterAll, beforeAll, expect, it, onTestFinished } from 'vitest';
+
+import { untilPresent } from '#tests/faults/grid-under-test.ts';
+import { capturedHome } from '#tests/support/captured-home.ts';
+import { type Grid, startGrid } from '#tests/support/grid.ts';
+
+/** What a shard leaves in temporary and hidden folders outside its project. */
+
+let grid: Grid;
+beforeAll(async () => {
+  grid = await startGrid();
+  const agents = [await grid.startAgent('desk', { slots: 2 }), await grid.startAgent('other')];
+  const devices = agents.map(({ device }) => device);
+  await untilPresent(grid, devices);
+});
+afterAll(() => grid.end());
+
+const LIST = `(grep -rs '' results/outside-project || true) | sed "s|^results/outside-project||; s|^$HOME|~|" | sort`;
+
+/** Its stdout has each line of each returned file after that file's path. */
+async function run(script: string, flags = '', before = ':') {
+  const { shell } = await capturedHome({ 'project/go.sh': script }, grid);
+  const ran = await shell(`${before}; corpgrid run ${flags} -- sh -e go.sh >&2; ${LIST}`);
+  expect(ran, ran.stderr).toMatchObject({ code: 0, warnings: [] });
+  return { ...ran, shell };
+}
+
+it.for([
+  ['echo 1 > /tmp/cg-out.txt', '/tmp/cg-out.txt:1'],
+  ['echo 1 > /tmp/cg-$((1 + 1)).csv; cat /tmp/cg-2.csv', '/tmp/cg-2.csv:1'],
+  ['mkdir -p /var/tmp/cg-run; echo 1 > /var/tmp/cg-run/a.log', '/var/tmp/cg-run/a.log:1'],
+  ['mkdir ~/.sim; echo 1 > ~/.sim/$((1 + 1))', '~/.sim/2:1'],
+  ['mkdir -p ~/.local/share/sim; echo 1 > ~/.local/share/sim/$((1 + 1))', '~/.local/share/sim/2:1'],
+  ['mkdir -m 700 /tmp/cg-own; echo 1 > /tmp/cg-own/a; echo saved in /tmp/cg-own', '/tmp/cg-own/a:1'],
+])('does not lose the result of the script `%s`', async ([script = '', files]) => {
+  expect((await run(script)).stdout).toBe(`${files}\n`);
+});
+
+it('does not lose a result under a private umask', async () => {
+  expect((await run('echo 1 > /tmp/cg-a; echo 2 > $(mktemp)', '', 'umask 077')).stdout).toBe('/tmp/cg-a:1\n');
+});
+
+it('does not lose one after a repair', async () => {
+  const ran = await run('cat ../rate > /var/tmp/cg-a; cat ../rate > /tmp/cg-b', '', 'echo 5 > ../rate');
+  expect([ran.trials, ran.stdout]).toEqual([1, '/tmp/cg-b:5\n/var/tmp/cg-a:5\n']);
+});
+
+it('does not fail a command that redirects into /tmp, and keeps the files of shards apart', async () => {
+  const { shell } = await capturedHome({}, grid);
+  const ran = await shell(`corpgrid run --array 1-2 -- sh -c 'echo {index} > /tmp/cg-out.txt'; cat results/*/outside-project/tmp/*`);
+  expect(ran, ran.stderr).toMatchObject({ code: 0, stdout: '1\n2\n', warnings: [] });
+});
+
+it('makes no results folder for the files of programs', async () => {
+  const folders = '/tmp/$(echo cg)-compile-cache ~/.cache/sim ~/.$(echo tool) ~/.config/$(echo tool) ~/go/bin $(mktemp -d)';
+  const script = `for d in ${folders}; do mkdir -p $d; echo 1 > $d/$$; done; cp /bin/true /tmp/cg-built; sleep 0.02; /tmp/cg-built`;
+  const { shell } = await run(script);
+  expect((await shell('ls')).stdout).toBe('go.sh\n');
+});
+
+it('leaves out large scratch data, and says so', async () => {
+  const staged = 'mkdir /tmp/cg-work; head -c 17M /dev/zero > /tmp/cg-work/a; echo 1 > /tmp/cg-work/b; cat /tmp/cg-work/b';
+  const ran = await run(`${staged}; echo 2 > /tmp/cg-out`);
+  expect([ran.stdout, ran.stderr]).toEqual(['/tmp/cg-out:2\n', expect.stringContaining('/tmp/cg-work counts as scratch data')]);
+  expect((await run('head -c 2M /dev/zero > /tmp/cg-a; wc /tmp/cg-a', '--max-output 1M')).stdout).toBe('');
+});
+
+it('returns a large file that was never read', async () => {
+  const { shell } = await run('head -c 17M /dev/zero > /tmp/cg-out');
+  expect((await shell('wc -c < results/outside-project/tmp/cg-out')).stdout).toBe(`${17 * 1024 ** 2}\n`);
+});
+
+it.for(['--secret MY_TOKEN', '--env MY_TOKEN'])('returns no credential of %s', async (flag) => {
+  await grid.corpgrid('devices', 'set', 'desk', '--trusted', 'on');
+  // A trusted device would decide the quorum of a later test alone.
+  onTestFinished(async () => void (await grid.corpgrid('devices', 'set', 'desk', '--trusted', 'off')));
+  const script = 'echo $MY_TOKEN > ~/.netrc; echo $MY_TOKEN | rev > /tmp/cg-key; wc /tmp/cg-key; echo 1 > /tmp/cg-out';
+  const before = 'export MY_TOKEN=made-up-value-4711; printf $MY_TOKEN | corpgrid secrets set MY_TOKEN >&2';
+  expect((await run(script, flag, before)).stdout).toBe('/tmp/cg-out:1\n');
+});
+
+it('downloads them beside --apply', async () => {
+  const { stdout, shell } = await run('echo 1 > /tmp/cg-out; echo 2 > a', '--apply');
+  expect([stdout, (await shell('ls')).stdout]).toEqual(['/tmp/cg-out:1\n', 'a\ngo.sh\nresults\n']);
+});
+
+it('returns none of them beside --output', async () => {
+  expect((await run('echo 1 > /tmp/cg-out; echo 2 > a', '--output a')).stdout).toBe('');
+});
+
+it('gives a later step none of them, also if the votes of a quorum differ there', async () => {
+  const { shell } = await capturedHome({}, grid);
+  const first = await shell(`corpgrid run --quorum 2 -- sh -c 'date +%N > /tmp/cg-out; echo 1 > z'; rm -r results`);
+  expect(first, first.stderr).toMatchObject({ code: 0 });
+  const next = await shell(`corpgrid run --from ${first.jobs[0]} -- sh -c 'ls; cat z'`);
+  expect(next, next.stderr).toMatchObject({ code: 0, stdout: 'shard-000000\nz\n1\n' });
+});
