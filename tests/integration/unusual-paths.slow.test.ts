@@ -5,7 +5,7 @@ import { capturedHome } from '#tests/support/captured-home.ts';
 import type { TreeFiles } from '#tests/support/environments.ts';
 import { type Grid, startGrid } from '#tests/support/grid.ts';
 
-/** Inputs and results at paths that a shard does not share with its user. */
+/** Inputs at paths that a shard does not share with its user. */
 
 let grid: Grid;
 beforeAll(async () => {
@@ -38,6 +38,14 @@ describe.for(['/var/opt', '/usr/local/share'])('the user’s own files in %s', (
     expect(ran, ran.stderr).toMatchObject({ code: 0, stdout: '4\n', warnings: [] });
   });
 
+  it.for([
+    ['import json; print(1)', 0],
+    ['import importlib.util as u; print(u.find_spec("fast"))', 1],
+  ] as const)('fail a job that cannot be repaired only if it imports them: %s', async ([script, code]) => {
+    const ran = await run(`PYTHONPATH=${folder}/lib corpgrid run --no-workdir -- /usr/bin/python3 -c '${script}'`, {});
+    expect(ran, ran.stderr).toMatchObject({ code, warnings: [] });
+  });
+
   it('cause no repair if the command does not use them', async () => {
     const variables = `CLASSPATH=${folder}/lib CUDA_PATH=${folder}/sales LD_LIBRARY_PATH=${folder}/sales`;
     const ran = await run(`${variables} corpgrid run -- echo 1`, {});
@@ -62,24 +70,29 @@ describe('a name that is not UTF-8', () => {
   });
 });
 
-describe('a file in /tmp or a hidden folder that the command names', () => {
+describe('a withheld variable', () => {
+  const WITH_KEY = 'export API_KEY=made-up-4711';
+  const PYTHON = 'import os\nprint(os.environ.get("API_KEY"))';
+
   it.for([
-    'echo {index} > /tmp/out{index}.csv',
-    'mkdir -p ~/.local/share/sim; echo {index} > ~/.local/share/sim/out{index}.csv; echo done',
-  ])('is not lost, and the advice works: %s', async (script) => {
-    const { shell } = await capturedHome({}, grid);
-    const ran = await shell(`corpgrid run --array 1-2 -- sh -c '${script}'`);
-    const advice = /--capture --output '.*?'/.exec(ran.stderr)?.[0];
-    expect([ran.code, advice], ran.stderr).toEqual([1, expect.any(String)]);
-    const fixed = await shell(`corpgrid run ${advice} --array 1-2 -- sh -c '${script}' >&2; cat $(find results -name 'out?.csv' | sort)`);
-    expect(fixed, fixed.stderr).toMatchObject({ code: 0, stdout: '1\n2\n', warnings: [] });
+    ['a large template', `(yes 'Set API_KEY first.' | head -5; seq 2000000; echo 'key: $API_KEY') > a.tmpl`, 'tail -1 a.tmpl'],
+    ['a zip file', '/usr/bin/python3 -m zipapp src -c -p /usr/bin/python3 -o a.pyz', './a.pyz'],
+    ['a jar', String.raw`printf '\xca\xfe\xba\xbe\1\0\7API_KEY\1' > A.class; /usr/bin/python3 -m zipfile -c a.jar A.class`, 'wc -c a.jar'],
+  ])('fails the run if only %s names it', async ([, make, command]) => {
+    const { shell } = await capturedHome({ 'project/src/__main__.py': PYTHON }, grid);
+    const ran = await shell(`${make}; ${WITH_KEY}; corpgrid run -- ${command}`);
+    expect(ran, ran.stderr).toMatchObject({ code: 1, miss: expect.stringContaining('needed the variable API_KEY') });
   });
 
-  it('may be a scratch file, a log or a cache', async () => {
-    const { shell } = await capturedHome({}, grid);
-    const script =
-      'mkdir -p ~/.sim ~/.cache; echo 1 > /tmp/a; echo 2 > ~/.sim/b; echo 3 > ~/.sim/run.log; echo 4 > ~/.cache/c; cat /tmp/a ~/.sim/b';
-    const ran = await shell(`corpgrid run -- sh -c '${script}'`);
-    expect(ran, ran.stderr).toMatchObject({ code: 0, stdout: '1\n2\n', warnings: [] });
+  it('does not count in a large table, or in a damaged archive', async () => {
+    const { shell } = await capturedHome({ 'project/a.zip': 'none' }, grid);
+    const ran = await shell(`(seq 300000; echo '"API_KEY"') > a.csv; ${WITH_KEY}; corpgrid run -- wc a.csv a.zip`);
+    expect(ran, ran.stderr).toMatchObject({ code: 0, warnings: [] });
+  });
+
+  it('in an unused target of a Makefile gets advice that works', async () => {
+    const { shell } = await capturedHome({ 'project/Makefile': 'all:\n\t@echo 1\ndeploy:\n\tpush $(API_KEY)\n' }, grid);
+    const advice = /env -u \w+ corpgrid/.exec((await shell(`${WITH_KEY}; corpgrid run -- make`)).miss)?.[0];
+    expect(await shell(`${WITH_KEY}; ${advice} run -- make`)).toMatchObject({ code: 0, stdout: '1\n', warnings: [] });
   });
 });

@@ -7,8 +7,8 @@ my ($MAX_CHECK_BYTES, $CHECK_BATCH, $MAX_FOUND, $MAX_TRIES, $SEARCH_SECONDS) = (
 # The client searches these files for variables and imports. Packages and hidden folders are not the project's own code.
 my $SOURCE = qr{(?:\.(?:py|ipynb|[Rr]|Rmd|jl|[cm]?[jt]sx?|rb|p[lm]|lua|php|(?:ba|z)?sh|slurm|sbatch|pbs|awk|jq|m|[ch](?:pp)?|cc|cu|go|rs|java|[fF]90|s?mk|ya?ml|toml|ini|cfg|conf|properties|class)|[Mm]akefile|Snakefile|/package\.json)\z};
 my $FOREIGN_CODE = qr{/(?:node_modules/|site-packages/|lib/python\d|\.\w)};
-# It searches the other text files only for variables. A larger one is data (`MAX_TEXT_BYTES` of the client's used-sources.ts).
-my ($FOREIGN_TEXT, $MAX_TEXT_BYTES) = (qr{/(?:node_modules/|site-packages/|lib/python\d|\.(?:git|venv|circleci))}, 1 << 20);
+# It searches the other text files and these archives (`ARCHIVE` of the client's used-sources.ts) only for variables.
+my ($FOREIGN_TEXT, $ARCHIVE) = (qr{/(?:node_modules/|site-packages/|lib/python\d|\.(?:git|venv|circleci))}, qr{\.(?:[jw]ar|zip|pyz|egg)\z});
 # The path and the name of a package of Node or R.
 my $PACKAGE = qr{^(?|(.*/node(?:_modules|js)?/((?:@[^/]+/)?[^/]+?)(?:\.(?:js|json|node))?)(?:/|\z)|(.*/([^/]+))/(?:DESCRIPTION|Meta/package\.rds)\z)};
 # A program, a shared library, or a module of Perl or Ruby. Python looks for its settings beside its program.
@@ -76,7 +76,7 @@ sub note_text {
   my ($real, $name) = @_;
   return if $name =~ (in_work($real) ? $FOREIGN_TEXT : $FOREIGN_CODE);
   my $text = keys %texts < $MAX_NAMES ? $real : $real =~ s{[^/]*?(\.[^./]*)?\z}{*$1}r;
-  return if $texts{$real} || $texts{$text} || !-f $real || !-s _ || -s _ > $MAX_TEXT_BYTES || index(start_of($real), "\0") >= 0;
+  return if $texts{$real} || $texts{$text} || !-f $real || !-s _ || $real !~ $ARCHIVE && index(start_of($real), "\0") >= 0;
   return tell_use('incomplete', 'sources') if keys %texts >= 2 * $MAX_NAMES || length $text >= 256;
   $texts{$text} = 1;
 }
@@ -97,7 +97,7 @@ sub check_end {
     # Python does not open a source whose bytecode is current.
     my $source = $real =~ s{/__pycache__(/[^./]+)\.[^/]*\.pyc\z}{$1.py}r;
     my $is_code = $how == $STARTS || $source =~ $SOURCE || $name =~ m{/[^./]+\z} && start_of($real) =~ /^#!/;
-    return note_text($real, $name) if !($is_code && $name !~ $FOREIGN_CODE) && $name !~ m{/\.env(?:\.\w+)?\z};
+    return note_text($real, $name) if $real =~ $ARCHIVE || !($is_code && $name !~ $FOREIGN_CODE) && $name !~ m{/\.env(?:\.\w+)?\z};
     if (keys %sources < $MAX_NAMES && length $source < 256) { $sources{$source} = 1 }
     elsif (!$sources{$source}) { tell_use('incomplete', 'sources') }
   }

@@ -243,7 +243,7 @@ async function missedLocally(
   if (spec.watch === false || origin === undefined || localViewIn(spec.env) === undefined) return { warnings: [], notes: [] };
   const record = recordOfShard(shard, watched, seconds);
   const emptyInput = record.observations.some(({ kind }) => kind === 'input') ? await emptyInputOf() : undefined;
-  return capturedMisses(record, checkMerged(record, { ...origin, emptyInput }), origin);
+  return capturedMisses(record, await checkMerged(record, { ...origin, emptyInput }), origin);
 }
 
 function reportOf({ spec }: PackedJob, { index, row }: Shard, result: DriverResult, outputRef: ObjectRef | null): ShardReport {

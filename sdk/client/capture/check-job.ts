@@ -23,7 +23,7 @@ export async function checkJob(
   const record = given ?? (await retrying(() => client.watchRecord(job.id, signal), signal));
   if (record.observations.some(({ kind }) => kind === 'listed')) rememberListing(origin.root, origin.command);
   // The merged record shows at once that most jobs have missed nothing. An input that has moved is compared for each shard.
-  if (origin.moved.length + checkMerged(record, origin).length === 0) return { record, shards: [] };
+  if (origin.moved.length + (await checkMerged(record, origin)).length === 0) return { record, shards: [] };
   const checker = new ShardChecker(origin);
   const shards: CheckedShard[] = [];
   for await (const page of shardReportsOf(client, job, signal)) shards.push(...(await checker.checkPage(client, job.id, page, signal)));
@@ -34,8 +34,9 @@ export async function checkJob(
 const SHARED_KINDS = ['checked', 'source', 'packages'];
 
 /** A merged record names only the first shard with each observation. */
-export function checkMerged({ observations, unwatched }: JobWatchRecord, origin: JobOrigin): CheckedShard[] {
+export async function checkMerged({ observations, unwatched }: JobWatchRecord, origin: JobOrigin): Promise<CheckedShard[]> {
   const checker = new ShardChecker(origin);
+  await checker.prepare(observations.map(({ kind, subject, detail }) => [kind, subject, detail]));
   const shared = observations.filter(({ kind }) => SHARED_KINDS.includes(kind));
   // Each shard may have a text file of its own, and each group repeats the shared observations.
   const firstWithText = observations.find(({ kind }) => kind === 'text')?.shard ?? 0;

@@ -33,8 +33,11 @@ import { isOrdinary, UserDisk } from './user-disk.ts';
 
 type CheckedReport = Pick<ShardReport, 'shard' | 'seconds' | 'output' | 'device' | 'inheritedFrom'>;
 
-/** `remote`: the path is on a network drive. `silent`: the standard input has had neither data nor an end. `saved`: the file is newer than the job. */
-const UNCOMPARED = ['remote', 'silent', 'saved'] as const;
+/**
+ * `remote`: the path is on a network drive. `silent`: the standard input has had neither data nor an end. `saved`: the file is newer than the job.
+ * `modules`: the path is one of `JobOrigin.unsentPythonPaths`.
+ */
+const UNCOMPARED = ['remote', 'silent', 'saved', 'modules'] as const;
 type Found = Difference | (typeof UNCOMPARED)[number] | undefined;
 
 const PATH_KINDS = ['missing', 'created', 'replaced', 'unsent', 'listing'];
@@ -86,6 +89,7 @@ export class ShardChecker {
     for (let at = 0; at < reports.length; at += RECORD_PAGE_SHARDS) {
       const page = reports.slice(at, at + RECORD_PAGE_SHARDS);
       const records = await retrying(() => client.shardRecords(job, page[0]?.shard ?? 0, signal), signal);
+      await this.prepare(records.flatMap(({ observations }) => observations));
       checked.push(
         ...page
           .filter((report) => !isApplied(report))
@@ -100,6 +104,11 @@ export class ShardChecker {
     return checked.filter(isRemarkable);
   }
 
+  /** Call it with the observations of records before `check` gets these. */
+  prepare(observations: readonly Observation[]): Promise<void> {
+    return this.#sources.readArchives(subjectsOf(observations, 'text'));
+  }
+
   /** A shard with a result is judged by its successful attempts, and any other by its failed ones. */
   check({ shard, seconds, output, device }: CheckedReport, records: readonly Omit<ShardRecord, 'shard'>[]): CheckedShard {
     const failed = output === null;
@@ -109,6 +118,7 @@ export class ShardChecker {
     const differences = [
       ...[...found].filter((each) => typeof each === 'object'),
       ...this.#beside(shard, observations),
+      ...(found.has('modules') ? this.#importedFolders(observations) : []),
       ...(counted.length === 0 && failed ? [] : this.#named(observations)),
     ];
     const isRepairable = ({ kind }: Difference): boolean => REPAIRABLE.some((each) => each === kind);
@@ -149,6 +159,14 @@ export class ShardChecker {
     const absent = packages.length === 0 ? [] : modules.filter((name) => !present.has(name));
     const software = absent.flatMap((name) => (this.#systemModules ??= systemModules(this.disk)).get(name) ?? []);
     return [...variables.map((name) => differenceAt('variable', name)), ...software.map((location) => differenceAt('software', location))];
+  }
+
+  /** Python lists each folder of its path whether or not it needs it, so only an import shows that. */
+  #importedFolders(observations: readonly Observation[]): Difference[] {
+    const modules = new Set(['sitecustomize', ...this.#sources.needsOf(subjectsOf(observations, 'source'), []).modules]);
+    const lacked = subjectsOf(observations, 'missing').filter((folder) => this.#origin.unsentPythonPaths?.includes(folder));
+    const isImported = (folder: string): boolean => this.disk.namesIn(folder).some((name) => modules.has(name.replace(/\..*/, '')));
+    return lacked.filter(isImported).map((folder) => differenceAt('software', folder));
   }
 
   /** No repair can put these where the shard looks for them. */
@@ -213,6 +231,7 @@ export class ShardChecker {
     const isOwn = scope === 'user' && mayBeOwnSystemPath(named) && counts(named, { ...this.#origin, hasSystem: true }, this.#home);
     const found = isOwn ? this.#compareEntry(kind, named, detail) : undefined;
     const isLacked = typeof found === 'object' && (found.kind === 'entry' || found.kind === 'listing');
+    if (isLacked && this.#origin.unsentPythonPaths?.some((folder) => pathBelow(named, folder) !== null)) return 'modules';
     return isLacked ? { ...found, kind: 'software', inProject: this.#nameInProject(named) } : found;
   }
 

@@ -17,7 +17,7 @@ import { isFolder } from '../pack/walk-files.ts';
 import type { JobCapture } from './capture-job.ts';
 import { cacheName, listsProject } from './capture-list.ts';
 import { builtPrefixes, type FirstUpload, firstUploadOf, recipeOf } from './first-upload.ts';
-import { presetOf } from './preset-list.ts';
+import { presetOf, unsentPythonPaths } from './preset-list.ts';
 import { packStandIns, restoredLinks, selectStandIns } from './stand-ins.ts';
 import { UserDisk } from './user-disk.ts';
 import { deactivated, userSettings } from './user-settings.ts';
@@ -51,6 +51,7 @@ export function startView(packing: Packing, job: FileWork, environment: PackedEn
         linkedFolders: [...first.disk.linkedFolders],
         withheldVariables: [...settings.withheld],
         ownTmp: settings.ownTmp,
+        unsentPythonPaths: unsentPythonPaths(first),
         replaced: builtPrefixes(first),
         movedLibraries: environment?.movedLibraries,
         recipe: recipeOf(first, settings),

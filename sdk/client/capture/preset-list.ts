@@ -1,7 +1,7 @@
 import { lstatSync } from 'node:fs';
 import path from 'node:path';
 
-import { isHomeCache } from '#contract/environments/machine-paths.ts';
+import { isHomeCache, isSystemPath } from '#contract/environments/machine-paths.ts';
 import { MIB } from '#contract/primitives.ts';
 import { ifPossible } from '#runtime/errors.ts';
 import { literalStartOf } from '#runtime/files/glob.ts';
@@ -23,10 +23,22 @@ const MAX_DOWNLOADS = { entries: 1000, bytes: 16 * MIB };
 
 export type Preset = Pick<CaptureList, 'used' | 'listed' | 'imported'>;
 
-function searchedFolders({ packing, job, view, workdir, disk }: FirstUpload, names: readonly string[]): string[] {
+const isRepairable = (first: FirstUpload): boolean => isRepeatable(first) && trialObstacle(first) === undefined;
+
+function entriesOf({ packing, job, view, workdir }: FirstUpload, names: readonly string[]): string[] {
   const variables = view.scope === 'user' && process.platform === 'linux' ? { ...packing.options.variables, ...job.env } : {};
-  const entries = names.flatMap((name) => variables[name]?.split(':') ?? []).map((entry) => path.resolve(workdir, entry));
-  return entries.filter((folder) => folder !== workdir && disk.find(folder)?.stats.isDirectory() && sharedReason(folder) === undefined);
+  return names.flatMap((name) => variables[name]?.split(':') ?? []).map((entry) => path.resolve(workdir, entry));
+}
+
+function searchedFolders(first: FirstUpload, names: readonly string[]): string[] {
+  const isFolder = (entry: string): boolean => first.disk.find(entry)?.stats.isDirectory() === true;
+  return entriesOf(first, names).filter((entry) => entry !== first.workdir && isFolder(entry) && sharedReason(entry) === undefined);
+}
+
+/** As in `JobOrigin`. */
+export function unsentPythonPaths(first: FirstUpload): string[] {
+  const folders = entriesOf(first, LISTED_PATHS).filter((entry) => isSystemPath(entry) && first.disk.find(entry)?.stats.isDirectory());
+  return folders.length > 0 && isRepairable(first) ? [] : folders;
 }
 
 /** The earlier downloads in the project, which a search such as that of pytest passes. Nothing if they are large. */
@@ -45,7 +57,7 @@ function smallDownloads({ packing, workdir, disk }: FirstUpload): string[] {
 
 function searchedByPrograms(first: FirstUpload): Pick<Preset, 'used' | 'listed'> {
   const { job, spec, disk } = first;
-  if (isRepeatable(first) && trialObstacle(first) === undefined) return { used: [], listed: [] };
+  if (isRepairable(first)) return { used: [], listed: [] };
   const folders = searchedFolders(first, LISTED_PATHS);
   const maySearch = !isRepeatable(first) || listsProject(first.workdir, job.run);
   const downloads = !maySearch || spec.cache === true || job.workdir === false ? [] : smallDownloads(first);

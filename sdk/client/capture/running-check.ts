@@ -71,6 +71,7 @@ export class RunningCheck {
     const reports = await this.#client.shardReports(this.#job, from, RECORD_PAGE_SHARDS);
     const records = await this.#client.shardRecords(this.#job, from, signal);
     signal.throwIfAborted();
+    await this.#checker.prepare(records.flatMap(({ observations }) => observations));
     this.hasRecord ||= records.length > 0;
     for (const report of reports) {
       const { shard, state, output, leasedAt } = report;

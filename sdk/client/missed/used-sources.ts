@@ -24,12 +24,15 @@ const EXPANDS_VARIABLES = /(\.((ba|z)?sh|slurm|sbatch|pbs|mk|ya?ml)|[Mm]akefile|
 const HAS_DOLLAR_NAMES = /\.(php|p[lm]|jl|[Rr]|Rmd|[cm]?[jt]sx?|rb|awk|jq)$/;
 /** The runtime reads these without any mention in the program. */
 const READ_BY_JAVA = /^(JAVA_TOOL|_JAVA|JDK_JAVA)_OPTIONS$/;
-const SETTINGS = /\.(toml|ini|cfg|conf|properties|ya?ml)$/;
+const SETTINGS = /\.(toml|ini|cfg|conf|properties|ya?ml|xml|json)$/;
 /** Many tools open these, which name the variables of other tools. Only `${NAME}` counts in them. */
 const OF_TOOLS = /(^|\/)(pyproject\.toml|tox\.ini|setup\.cfg)$/;
 /** Build tools copy these, whose examples name variables. */
 const DOCUMENTATION = /(^|\/)(README|CHANGELOG|CONTRIBUTING)[^/]*$|\.(example|sample)$/i;
-const MAX_TEXT_BYTES = MIB;
+/** A large table or log is data, whatever its rows quote. */
+const DATA = { name: /\.([ct]sv|jsonl|ndjson|log|fast[aq]|f[aq]|[sv]cf|sam)$/i, minBytes: MIB };
+const ARCHIVE = /\.([jw]ar|zip|pyz|egg)$/;
+const MAX_EXCERPTS = 1000;
 const COMPILED = /^(\x7fELF|\xca\xfe\xba\xbe)/;
 /** A script that a shell reads, whatever its name. */
 const SHELL_SCRIPT = /(?<=\b(?:(?:ba|da|z)?sh|source) +(?:-\w+ +)*)[\w.][\w./-]*/g;
@@ -44,6 +47,9 @@ export interface Needs {
   /** The top-level Python modules that are imported. */
   readonly modules: readonly string[];
 }
+
+const isOwn = (name: string): boolean =>
+  pathProblem(name.replace(/^(\.\.\/)+/, '')) === null && !/[\\:]/.test(name) && !isPackageFile(name);
 
 export class UsedSources {
   readonly #origin: JobOrigin;
@@ -60,8 +66,6 @@ export class UsedSources {
 
   /** What the command and these files name. Their paths start at the project. */
   needsOf(sources: readonly string[], texts: readonly string[]): Needs {
-    const isOwn = (name: string): boolean =>
-      pathProblem(name.replace(/^(\.\.\/)+/, '')) === null && !/[\\:]/.test(name) && !isPackageFile(name);
     const own = sources.filter(isOwn);
     const inTexts = this.#origin.withheldVariables?.length ? texts.filter(isOwn).flatMap((name) => this.#variablesIn(name)) : [];
     const all = ['', ...this.#scripts, ...own].map((name) => this.#needsOfFile(name));
@@ -74,15 +78,37 @@ export class UsedSources {
     };
   }
 
-  /** The withheld variables to which a text file refers, or the files that a pattern of a record stands for. */
-  #variablesIn(subject: string): string[] {
-    const known = this.#knownTexts.get(subject);
-    if (known !== undefined) return known;
+  /** Searches the archives among these texts of a record, so that `needsOf` knows them. */
+  async readArchives(texts: readonly string[]): Promise<void> {
+    const archives = this.#origin.withheldVariables?.length ? texts.filter((name) => ARCHIVE.test(name) && isOwn(name)) : [];
+    for (const subject of archives.filter((name) => !this.#knownTexts.has(name))) {
+      const found = await Promise.all(this.#filesOf(subject).map(({ real }) => this.#variablesInArchive(real).catch(() => [])));
+      this.#knownTexts.set(subject, found.flat());
+    }
+  }
+
+  async #variablesInArchive(file: string): Promise<string[]> {
+    const { archiveTexts } = await import('./archive-texts.ts');
+    const variables = new Set<string>();
+    for await (const [name, text] of archiveTexts(file))
+      for (const variable of variablesReadBy(name, text, this.#unsetIn(text), EXPANDS_VARIABLES.test(name))) variables.add(variable);
+    return [...variables];
+  }
+
+  /** The file of a record, or the files that its pattern stands for. */
+  #filesOf(subject: string): LocalFile[] {
     const { dir, name, ext } = path.parse(path.resolve(this.#origin.root, subject));
     const names = name === '*' ? this.#disk.namesIn(dir).filter((each) => path.extname(each) === ext) : [name + ext];
-    const variables = names.flatMap((each) => {
-      const file = DOCUMENTATION.test(each) ? undefined : this.#disk.find(path.join(dir, each));
-      const text = (file && file.stats.size <= MAX_TEXT_BYTES && ifPossible(() => excerptOf(file, []))) || '';
+    const files = names.flatMap((each) => (DOCUMENTATION.test(each) ? [] : (this.#disk.find(path.join(dir, each)) ?? [])));
+    return files.filter(({ stats }) => !DATA.name.test(ext) || stats.size <= DATA.minBytes);
+  }
+
+  /** The withheld variables to which a text file refers. */
+  #variablesIn(subject: string): string[] {
+    const known = this.#knownTexts.get(subject);
+    if (known !== undefined || ARCHIVE.test(subject)) return known ?? [];
+    const variables = this.#filesOf(subject).flatMap((file) => {
+      const text = ifPossible(() => excerptOf(file, this.#origin.withheldVariables ?? [])) ?? '';
       return this.#unsetIn(text).filter((variable) => refersTo(variable, text));
     });
     this.#knownTexts.set(subject, [...new Set(variables)]);
@@ -119,7 +145,7 @@ export class UsedSources {
   }
 }
 
-/** The start of a file. Of the rest, such as a large program has, it keeps the surroundings of each word's first occurrence in each part. */
+/** The start of a file. Of the rest, such as a large program has, it keeps the surroundings of the words. */
 function excerptOf({ real, stats }: LocalFile, words: readonly string[]): string {
   const buffer = Buffer.allocUnsafe(Math.min(stats.size, PART_BYTES));
   const file = openSync(real);
@@ -127,8 +153,9 @@ function excerptOf({ real, stats }: LocalFile, words: readonly string[]): string
     const texts = [buffer.toString('latin1', 0, file.read(buffer, buffer.length, 0))];
     for (let start = PART_BYTES; start < stats.size && words.length > 0; start += PART_BYTES - CONTEXT_BYTES) {
       const part = buffer.subarray(0, file.read(buffer, buffer.length, start - CONTEXT_BYTES));
-      const found = words.flatMap((word) => [part.indexOf(word), part.indexOf(`\0${word}\0`)]).filter((at) => at >= 0);
-      texts.push(...found.map((at) => part.toString('latin1', Math.max(0, at - CONTEXT_BYTES), at + CONTEXT_BYTES)));
+      for (const word of words)
+        for (let at = part.indexOf(word), count = 0; at >= 0 && count < MAX_EXCERPTS; at = part.indexOf(word, at + 1), count++)
+          texts.push(part.toString('latin1', Math.max(0, at - CONTEXT_BYTES), at + CONTEXT_BYTES));
     }
     return texts.join('\n');
   } finally {

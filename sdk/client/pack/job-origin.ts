@@ -57,6 +57,8 @@ export const JobOrigin = z.object({
   linkedFolders: z.array(z.string()).optional(),
   /** The names of the user's variables that a command may need, but that its shards do not get. */
   withheldVariables: z.array(z.string()).optional(),
+  /** For a job that no trial can repair: the entries of `PYTHONPATH` in system folders, where a shard can get no names. */
+  unsentPythonPaths: z.array(z.string()).optional(),
   /** The user's `TMPDIR`, in whose place the shards have /tmp. */
   ownTmp: z.string().optional(),
   /** The name of its list in the client's cache. */
