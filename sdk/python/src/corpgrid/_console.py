@@ -19,6 +19,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any
 
+from ._program.top import STREAMS_AT_IMPORT, current_top
 from ._worker.messages import LOG_RECORD
 
 _CONTROL = re.compile(r"(\x1b\[[0-9;]{0,40}m)|[\x00-\x08\x0b\x0c\x0e-\x1f\x7f-\x9f\ud800-\udfff]")
@@ -30,7 +31,6 @@ _QUIET_SECONDS = 2
 _PLAIN_LINE_SECONDS = 3.5
 """A file gets a line this often during the first `_LONG_SECONDS` of a wait, and less often afterwards."""
 _LONG_SECONDS = 300
-_AT_IMPORT = {"stdout": sys.stdout, "stderr": sys.stderr}
 
 
 def printable(text: str) -> str:
@@ -125,8 +125,9 @@ class Estimate:
 
 
 class Console:
-    def __init__(self, progress: bool) -> None:
+    def __init__(self, progress: bool, run_main: bool = False) -> None:
         self._progress = progress
+        self._top = current_top(run_main, for_calls=False)
         self._streams = {"stdout": sys.stdout, "stderr": sys.stderr}
         self._since: float | None = None
         self._shown = ("", 0.0)
@@ -211,7 +212,13 @@ class Console:
 
     def _target(self, name: str) -> Any:
         """As in a pool, a later redirection does not catch the text of calls, and neither does one into memory."""
-        for stream in (self._streams[name], _AT_IMPORT[name], getattr(sys, name)):
+        streams = [self._streams[name], STREAMS_AT_IMPORT[name], getattr(sys, name)]
+        # The text has already passed the worker's copy of a stream that the top has made.
+        if self._top and (replacement := self._top.streams.get(name)):
+            with contextlib.suppress(Exception):
+                replacement.flush()
+            streams.insert(0, getattr(sys, f"__{name}__") if streams[1] is replacement else streams[1])
+        for stream in streams:
             with contextlib.suppress(ValueError):  # The program has detached it.
                 if type(stream) is not io.StringIO and not getattr(stream, "closed", False):
                     return stream

@@ -119,7 +119,7 @@ class Collection:
             message = f"{name!r} was not limited to trusted devices, so its pickled results are not loaded."
             raise ConflictError("CONFLICT", message, path="pickle_results", fix="Detach the calls again under another name.")
         self._calls, self._size = map(int, counts[:2])
-        self._console = Console(options.progress)
+        self._console = Console(options.progress, options.run_main)
         if not is_own:
             self._console.note(f"the map {name!r} belongs to {printable(job['submittedBy'])}")
         self._job = OpenJob(connection, lambda error: self._console.waiting("waiting for the coordinator", error.message), job["id"])

@@ -75,7 +75,7 @@ class Dispatcher:
     def __init__(self, connect: Callable[[], Connection], options: Options) -> None:
         self._connect = connect
         self._options = options
-        self._console = Console(options.progress)
+        self._console = Console(options.progress, options.run_main)
         self._batcher = Batcher()
         self._earlier = EarlierCalls() if options.is_single else None
         self._has_had_job = False
@@ -438,8 +438,7 @@ class Dispatcher:
         if job is not None:
             self._close_job(job)
         assert self._session is not None
-        self._session.leftovers.clear()
-        self._session.connection.close()
+        self._session.close()
 
     def _receive(self, job: OpenJob) -> None:
         stored, refuses = job.stored, job.state is JobState.REFUSING

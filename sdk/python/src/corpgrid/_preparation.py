@@ -250,9 +250,14 @@ class Session:
             updates, contents = upload_updates(self.connection, self.inputs, changed, edited, named, removed, undone)
             return [*touched, *updates], contents
 
-    def watch_caches(self, folders: Iterable[Path]) -> None:
+    def watch_caches(self, names: Iterable[str]) -> None:
         with self._lock:
-            self._caches.watch(folders)
+            self._caches.watch(names)
+
+    def close(self) -> None:
+        self.leftovers.clear()
+        self._caches.remove_placeholders()
+        self.connection.close()
 
     def _examine_files(self, files: Iterable[Path], is_idle: bool) -> bool:
         self.has_unexamined_files = False

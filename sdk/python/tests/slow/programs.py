@@ -14,6 +14,14 @@ class Program(NamedTuple):
     """`threads` if the program changes something between two calls, which a pool of processes would miss."""
 
 
+TEE = """
+import sys
+class Tee:
+    def __init__(self): self.stream, self.log = sys.stdout, open("tee.log", "a", buffering=1)
+    def write(self, text): return self.stream.write(text.replace("line", "line!")) and self.log.write(text)
+    def flush(self): self.stream.flush()
+def work(): print("line", flush=True)
+"""
 PRICES = {
     "prices.py": """
         import os, threading
@@ -333,6 +341,40 @@ FILES = {
         def work(): print("out"), print("error", file=errors)
         if __name__ == "__main__":
             run(work)
+    """),
+    **{
+        f"tee {place}": Program(
+            f"""
+            import own
+            {top}
+            if {guard}:
+                {below}
+                run(own.work)
+            """,
+            {"own.py": TEE + own},
+        )
+        for place, top, guard, below, own in [
+            ("of the top", "sys.stdout = own.Tee()", "__name__ == '__main__'", "", ""),
+            ("below the guard", "", "__name__ == '__main__'", "sys.stdout = own.Tee()", ""),
+            ("of a module", "", "__name__ == '__main__'", "", "sys.stdout = Tee()"),
+            ("of a module, without a guard", "", "True", "", "sys.stdout = Tee()"),
+        ]
+    },
+    "cache that only calls create": Program("""
+        import ctypes, joblib, os
+        def draw(): return os.urandom(8)
+        def work(): return joblib.Memory("cache", verbose=0).cache(draw)()
+        with Executor() as pool:
+            for command in (b"true", b"rm -rf cache"):
+                before = pool.submit(work).result()
+                ctypes.CDLL(None).system(command)
+                print(pool.submit(work).result() == before)
+        os.system("rm -rf cache")
+    """),
+    "PYTHONPATH in a call and its Python": Program("""
+        import os, subprocess
+        def work(): return os.getenv("PYTHONPATH"), [subprocess.call([sys.executable, "-c", "pass"], env=e) for e in (None, {**os.environ})]
+        print(run(work))
     """),
     "folder that the program adds to PATH": Program(
         """

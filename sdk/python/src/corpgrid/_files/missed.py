@@ -25,6 +25,7 @@ from .._program.top import INHERITED, STARTED_AT
 from .._worker.messages import Outcome, Search
 from .._worker.patterns import found_by, has_wildcard, is_cache, is_home_cache, literal_start
 from .._worker.scan import birth_time, digest_of
+from .caches import placeholders
 from .former_versions import former_versions_of
 from .local_disk import LocalDisk
 from .record import UNWATCHED, Miss, MissFinder, Origin, named, notes_on
@@ -86,6 +87,9 @@ class MissedFiles:
         self._script = Path(os.path.abspath(main)) if main else options.cwd
         self._explained: set[Path] = {self._script}
         """The paths that a record may show as missing, although workers have written their own."""
+        searched = [Path(os.path.abspath(each)) for each in os.environ.get("PYTHONPATH", "").split(os.pathsep) if each]
+        self._python_path = {each for path in searched if not path.is_relative_to(options.cwd) for each in (path, *path.parents)}
+        """Each Python that a call starts looks for these folders. It has their modules from the sent ones."""
         self._searched: set[tuple[Path, bool]] = set()
         """The folders in which Python code has searched, each with whether it went deeper. A record lacks the patterns."""
         self._spoiled: dict[object, GridError] = {}
@@ -95,7 +99,7 @@ class MissedFiles:
         """Of the folder in which a map was detached."""
         self.lacks_unsent = False
         """Whether the caller may not read that list."""
-        self.caches: set[Path] = set()
+        self.caches: set[str] = set()
         """Those that the last shard has filled."""
         self.leftovers: list[str] = []
         """The other new files of that shard that stay on its worker."""
@@ -120,7 +124,7 @@ class MissedFiles:
         except ResultError as error:
             return [error] * len(records)
         discarded = {self._path_of(name): digest for report in reports for name, digest in report.discarded.items()}
-        self.caches.update(self._path_of(name) for report in reports for name in report.caches)
+        self.caches.update(name for report in reports for name in report.caches)
         self.leftovers += [name for report in reports for name in report.leftovers]
         former_versions_of(self._options.cwd).are_needed |= any(report.may_lose_data for report in reports)
         self._explained.update(discarded)
@@ -200,6 +204,8 @@ class MissedFiles:
 
     def _is_missed(self, path: Path, sent_at: float, counts_caches: bool) -> bool:
         """A file that is newer than the call would have been missing in a pool too. Only a detached map's own outputs are surely newer."""
+        if path in placeholders and not any(each.is_file() for each in path.rglob("*")):
+            return False
         is_older = _is_older(path, sent_at) or bool(self._collected and path.is_file() and not self._collected.had(path))
         cwd, prefix = self._options.cwd, Path(sys.prefix)
         if not (counts_caches or path in self._origin.stand_ins) and path.is_relative_to(cwd):
@@ -255,7 +261,7 @@ class MissedFiles:
             is_searched = miss.is_listed and self._is_searched(path)
             is_setting = miss.how == "system" or (miss.how == "home" and "/." in path.as_posix())
             # A traceback looks for the source files of the functions that have travelled by value.
-            is_explained = not miss.is_listed and (path in self._explained or str(path) in source_files)
+            is_explained = not miss.is_listed and (path in self._explained or path in self._python_path or str(path) in source_files)
             if not (is_searched or is_setting or is_explained) and self._is_missed(path, sent_at, miss.is_listed):
                 yield miss
 

@@ -12,10 +12,9 @@ from collections import Counter
 from collections.abc import Iterator
 from typing import Any
 
-from .._environment.own_code import main_sources
 from .._worker.module_values import Key, namespace_of
 from .fingerprint import Fingerprint
-from .imports import Imported, is_plainly_loaded
+from .imports import Imported, is_plainly_loaded, main_sources
 
 
 def autoreloader() -> Any:

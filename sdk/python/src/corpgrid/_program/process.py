@@ -16,12 +16,14 @@ from .secrets import is_secret_variable
 from .top import INHERITED
 
 _OF_THIS_PYTHON = re.compile(
-    r"SHELL|(PYDEVD|PYCHARM|PYENV|_?CONDA|VIRTUAL_ENV|UV_|PIP_|DYLD_|XDG_)\w*|MPLBACKEND|TZDIR|\w*SSL_CERT_(FILE|DIR)"
-    r"|PYTHON([A-Z0-9]+|_(GIL|JIT|CPU_COUNT|FROZEN_MODULES|COLORS|HISTORY))|LD_(LIBRARY_PATH|PRELOAD|AUDIT|DEBUG|RUN_PATH)|\w+_CA_(BUNDLE|CERTS)"
+    r"(PYDEVD|PYCHARM|PYENV|_?CONDA|VIRTUAL_ENV|DYLD_|XDG_)\w*|TZDIR|\w*SSL_CERT_(FILE|DIR)|\w+_CA_(BUNDLE|CERTS)"
+    r"|PYTHON(EXECUTABLE|USERBASE|PLATLIBDIR|PYCACHEPREFIX|TZPATH|_GIL)|LD_(LIBRARY_PATH|PRELOAD|AUDIT|DEBUG|RUN_PATH)"
     r"|LANG|LANGUAGE|LC_(ALL|ADDRESS|COLLATE|CTYPE|IDENTIFICATION|MEASUREMENT|MESSAGES|MONETARY|NAME|NUMERIC|PAPER|TELEPHONE|TIME)"
 )
-"""A worker has its own Python, home and locale, unless the program sets these itself."""
-_NEVER_SENT = re.compile(r"PATH|HOME|PYTHON(PATH|HOME)|(PYTEST|KMP)_\w+")
+"""A worker has its own Python, libraries, home and locale, unless the program sets these itself."""
+_NEVER_SENT = re.compile(r"PATH|HOME|PYTHONHOME|(PYTEST|KMP)_\w+")
+_OF_THIS_EDITOR = re.compile(r"MPLBACKEND=module://(matplotlib_inline|ipykernel|backend_interagg)\b")
+"""Notebooks and PyCharm set these for their own display."""
 
 
 def loggers() -> list[logging.Logger]:
@@ -48,6 +50,7 @@ def variables(given: Collection[str]) -> dict[str, str | bool]:
 
     def is_sent(name: str, value: str) -> bool:
         is_of_machine = shared_pattern("machineVariable").search(name) or shared_pattern("machineAssignment").search(f"{name}={value}")
+        is_of_machine = is_of_machine or _OF_THIS_EDITOR.match(f"{name}={value}")
         is_own = is_of_machine or _OF_THIS_PYTHON.fullmatch(name) or re.fullmatch(r"COLUMNS|LINES|\w+_THREADS", name)
         return not (name in given or (is_own and INHERITED.get(name) == value) or _NEVER_SENT.fullmatch(name) or value.startswith(prefix))
 

@@ -10,11 +10,11 @@ import sys
 import time
 import warnings
 from collections.abc import Iterator, Sequence
-from typing import Any
+from typing import Any, TextIO
 
 from .libraries import LIBRARIES
 from .messages import Change, LoggerSetting, Settings, State, portable_filter
-from .module_values import ABSENT, assign_part, can_be_refilled, part_of, refill
+from .module_values import ABSENT, assign_part, can_be_refilled, is_user_class, part_of, refill
 from .output import ClientHandlers, handlers_for
 from .paths import in_mirror, to_worker
 from .seeds import ImportsKeepSeeds
@@ -39,6 +39,10 @@ def set_environment(initial: Sequence[tuple[str, str | bool]], state: State) -> 
     os.environ.update({name: to_worker(value) for name, value in variables.items() if type(value) is str and name not in {*own, "PATH"}})
     if type(path := variables.get("PATH")) is str and os.name == "posix":
         os.environ["PATH"] = ":".join(map(in_mirror, path.split(":"))).replace("\0", own_path)
+    if type(path := variables.get("PYTHONPATH")) is str and os.name == "posix":
+        own_path, path = os.environ.get("PYTHONPATH", ""), ":".join(map(in_mirror, path.split(":")))
+        os.environ["PYTHONPATH"] = path
+        os.putenv("PYTHONPATH", f"{own_path}:{path}")  # A subprocess that inherits it also needs the sent packages.
     withhold_variables({name for name, value in variables.items() if value is True})
     if (zone := os.environ.get("TZ")) and sys.platform != "win32":
         if not os.path.exists(f"/usr/share/zoneinfo/{zone}"):
@@ -61,6 +65,7 @@ class AppliedSettings:
         self._has_errors = False
         self._filters: list[Any] = list(warnings.filters)
         self._handled: list[logging.Logger] = []
+        self._unused_streams: list[TextIO] = []
         self._replaced: dict[str, list[logging.Handler]] = {}
         self._early_loggers: list[LoggerSetting] = []
         """Those that did not exist yet. The library that creates one may set its level at import, which on the client came first."""
@@ -87,8 +92,9 @@ class AppliedSettings:
 
     @contextlib.contextmanager
     def loading(self) -> Iterator[None]:
-        """For imports that the client has done too. It has their handlers, and has made warnings errors only after them."""
+        """For imports that the client has done too. It has their handlers and streams, and has made warnings errors only after them."""
         filters: Any = warnings.filters
+        streams = sys.stdout, sys.stderr
         handlers = [[*logger.handlers] for logger in self._handled]
         if self._has_errors:
             filters.insert(0, _IGNORE)
@@ -101,11 +107,19 @@ class AppliedSettings:
             if self._modules != len(sys.modules):
                 self._modules = len(sys.modules)
                 self._set_filters()
+                sys.stdout, sys.stderr = map(self._restored, streams, (sys.stdout, sys.stderr))
                 for logger, earlier in zip(self._handled, handlers, strict=True):
                     logger.handlers = earlier
                 for each in [each for each in self._early_loggers if each.name.partition(".")[0] in sys.modules]:
                     self._early_loggers.remove(each)
                     logging.getLogger(each.name).setLevel(each.level)
+
+    def _restored(self, earlier: TextIO, present: TextIO) -> TextIO:
+        """The client passes the text to its own tee. A file stays, because it may have taken the buffer of the earlier stream."""
+        if present is earlier or not is_user_class(type(present)):
+            return present
+        self._unused_streams.append(present)  # Freeing it may close the earlier one.
+        return earlier
 
     def _set_filters(self) -> None:
         """In the client's order, after those that only the worker has, such as the initializer's."""

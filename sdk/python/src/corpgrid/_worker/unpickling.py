@@ -14,7 +14,6 @@ from . import script_state
 from .messages import Part, Pickled, Stream
 from .paths import to_worker
 
-CachedFunction: Any = type(functools.cache(abs))
 _results: Sequence[object] = ()
 
 

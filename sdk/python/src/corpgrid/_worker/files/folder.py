@@ -684,7 +684,9 @@ class WorkFolder:
             return [], {}, [], []
         strays, self._strays = self._strays[:_MAX_STRAYS], []
         discarded, self._discarded = self._discarded, {}
-        caches, self._caches = [*map(self._places.name_of, self._caches)], set()
+        home = os.path.expanduser("~/.cache/")
+        caches = [path.replace(home, "~/.cache/", 1) if path.startswith(home) else self._places.name_of(path) for path in self._caches]
+        self._caches = set()
         paths_left = (path for path in self._left if not (path.startswith(self._cwd) and self._places.is_of_joblib(path)))
         left, self._left = [*filter(None, map(self._places.leftover_name_of, paths_left))], []
         return strays, {self._places.name_of(path): digest for path, digest in discarded.items()}, caches, left
