@@ -45,7 +45,12 @@ class ClientCaches:
         self._last = sent, script_state.count_held()
 
     def _replace(self, cache: Any, data: bytes) -> None:
-        entries, function = load_bytes(data), cache.__wrapped__
+        try:
+            entries = load_bytes(data)
+        except Exception as error:
+            message = f"The worker cannot load the cache of {cache.__qualname__}: {error!r}."
+            entries = Withheld(message, f"Call {cache.__qualname__}.cache_clear() before you submit calls.")
+        function = cache.__wrapped__
         function.__code__ = self._refused.pop(cache, function.__code__)
         if type(entries) is Withheld:
             cache.cache_clear()
