@@ -60,9 +60,15 @@ function exportOnce(
   const out = prefixUrl(options.out);
   return withBucket(services, { ...options, user: { tenant, name: person }, url: out }, async (bucket) => {
     const prefix = splitBucketUrl(out).key;
-    const writer = new PrefixWriter(services.store, bucket, prefix, { job: job.id, now });
     const since = job.finishedAt === null ? job.submittedAt : now();
     const isConcurrent = (row: BucketWrite): boolean => row.job !== job.id && (row.at ?? 0) > since;
+    function refuseConcurrent(row: BucketWrite): void {
+      if (!row.job || !isConcurrent(row) || row.key === prefix + RECORDS.shards) return;
+      throw new BucketError('CONFLICT', `job ${shortId(row.job)} has meanwhile written ${row.key.slice(prefix.length)} to ${out}`, {
+        fix: 'give each job its own prefix',
+      });
+    }
+    const writer = new PrefixWriter(services.store, bucket, prefix, { job: job.id, now, checkReplaced: refuseConcurrent });
     const reports = new ShardReports(services, now);
     const written = { out, files: 0, bytes: 0 };
     const folder = new ResultsFolder(
@@ -88,14 +94,7 @@ function exportOnce(
         fix: 'name that job instead',
       });
     const keys = new Set(names.map((name) => prefix + name));
-    function refuseCollision(rows: readonly BucketWrite[]): void {
-      const row = rows.find((one) => isConcurrent(one) && keys.has(one.key));
-      if (row?.job)
-        throw new BucketError('CONFLICT', `job ${shortId(row.job)} has meanwhile written ${row.key.slice(prefix.length)} to ${out}`, {
-          fix: 'give each job its own prefix',
-        });
-    }
-    refuseCollision(present);
+    for (const row of present) if (keys.has(row.key)) refuseConcurrent(row);
     const before = present.find(isConcurrent);
     try {
       await folder.addShards({ withFailed: false });
@@ -106,7 +105,7 @@ function exportOnce(
       throw new BucketError('OBJECT_MISSING', `${lostOutputsText(folder.lost)}, and ${out} has the others`, { fix: lostOutputFix(job.id) });
 
     const writes = await writer.writes();
-    refuseCollision(writes);
+    for (const row of writes) if (keys.has(row.key)) refuseConcurrent(row);
     const other = (before ?? writes.find(isConcurrent))?.job;
     const warnings: JobWarning[] = [];
     if (names.length === 0) warnings.push({ code: 'no-results', text: `${NO_MATCH}, so only shards.json was written to ${out}` });

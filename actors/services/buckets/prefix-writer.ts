@@ -25,7 +25,8 @@ type File = ObjectRef & { readonly path: string };
 /** `sha256` is null for an object whose replacement was interrupted. */
 type OwnObject = Readonly<{ etag: string; writeId: string; sha256: string | null }>;
 /** The job whose results are written, and the wall clock. */
-type Author = Readonly<{ job: string; now: () => number }>;
+/** `checkReplaced` throws if the recorded write must stay. */
+type Author = Readonly<{ job: string; now: () => number; checkReplaced?: (row: BucketWrite) => void }>;
 export type WriteStore = Pick<BucketMethods, 'findBucketWrite' | 'saveBucketWrite' | 'listBucketWrites' | 'deleteBucketWrite'>;
 
 export class PrefixWriter {
@@ -97,6 +98,8 @@ export class PrefixWriter {
   async #write({ path, size, sha256 }: File, contents: AsyncIterable<Uint8Array> | Iterable<Uint8Array>): Promise<void> {
     const key = this.#prefix + path;
     const own = await this.#replaceable(key);
+    const earlier = own && (await this.#store.findBucketWrite(this.#place, key));
+    if (earlier) this.#author.checkReplaced?.(earlier);
     const write = { ...this.#place, key, sha256, prefix: this.#prefix, job: this.#author.job, at: this.#author.now() };
     if (own?.sha256 === sha256) {
       for await (const chunk of contents) void chunk;
