@@ -72,7 +72,10 @@ export class Attempts {
     if (phase.name !== 'waiting') return;
     const { lastFailure } = history;
     error.message = hideModels(error.message, this.#generation.args.modelScopes);
-    if (lastFailure === null || (lastFailure.code === 'CONTEXT_LENGTH' && this.#isLargerDown(error))) return this.#end.failWith(error);
+    if (lastFailure === null) return this.#end.failWith(error);
+    // Not UNREACHABLE: a stopped upstream stays listed, so a batch would wait for it all day.
+    if (lastFailure.code === 'CONTEXT_LENGTH' && this.#isLargerDown(error))
+      return this.#end.fail(`the input is too long for the servers that answer, and ${error.message}`);
     if (lastFailure.code === 'CONTEXT_LENGTH') return this.#end.refuse(lastFailure, 0);
     // It has a prompt's tokens only if a server has answered, in violation of the request.
     if (lastFailure.code === 'UNSUPPORTED') return this.#end.refuse(lastFailure, 0, lastFailure.promptTokens);

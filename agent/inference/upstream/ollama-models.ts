@@ -56,7 +56,7 @@ async function show(http: HttpClient, { name, size, digest }: Pick<Model, 'name'
   };
 }
 
-/** Loads as few and as small models as possible. The result is a lower bound if no model exceeds the default, or a load fails. */
+/** Loads as few and as small models as possible. The result is a lower bound if no model exceeds the default, or a chat model fails to load. */
 async function defaultContext(http: HttpClient, models: readonly Model[]): Promise<number> {
   const signal = AbortSignal.timeout(LOAD_TIMEOUT_MS);
   const running = async (): Promise<z.infer<typeof Running>['models']> => (await http.get('/api/ps', Running, signal)).models;
@@ -73,6 +73,7 @@ async function defaultContext(http: HttpClient, models: readonly Model[]): Promi
       .then(running)
       .catch(() => []);
     const context = now.find((model) => model.name === name)?.context_length;
+    if (context === undefined && !can('completion')) continue;
     if (context === undefined) break;
     if (context < trained) return context;
     atLeast = context;

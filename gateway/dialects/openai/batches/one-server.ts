@@ -66,6 +66,8 @@ export class OneServer {
   #named: string | undefined;
   /** The origins that the batch has left since its last answer. */
   readonly #left = new Set<string>();
+  /** No long line moves the batch to these again. */
+  readonly #everLeft = new Set<string>();
   readonly #failingLines = new Set<number>();
   #origin: string | undefined;
   #failingSince: number | undefined;
@@ -82,7 +84,7 @@ export class OneServer {
     if (this.#named === undefined) return undefined;
     if (!servers.some((server) => hasOrigin(server, this.#origin))) this.#failingSince ??= this.#clock.wall();
     if (this.#origin === undefined || this.#isGivenUp) {
-      if (this.#origin !== undefined) this.#left.add(this.#origin);
+      if (this.#origin !== undefined) for (const origins of [this.#left, this.#everLeft]) origins.add(this.#origin);
       this.#origin = servers.find(({ origin }) => !this.#left.has(origin))?.origin;
       this.#failingSince = undefined;
     }
@@ -92,7 +94,7 @@ export class OneServer {
     const hasOthers = devices.length < servers.length;
     const context = servers.find((server) => hasOrigin(server, origin))?.contextSize ?? 0;
     const other = servers.find(
-      (server) => server.contextSize > context && !this.#left.has(server.origin) && !this.#left.has(server.device),
+      (server) => server.contextSize > context && !this.#everLeft.has(server.origin) && !this.#everLeft.has(server.device),
     );
     const larger = other && { origin: other.origin === HASHED_ORIGIN ? other.device : other.origin, context };
     // Without a list, the pool may start further replicas.

@@ -70,8 +70,8 @@ it('does not leave the server of earlier answers for two refused lines, or a rec
   expect(one.choose([B])?.devices).toEqual(['b']);
 });
 
-it('moves to a server with a larger context for a row that is too long', () => {
-  const { one } = scene({ metadata: { one_server: 'a' } });
+it('moves to a server with a larger context for a row that is too long, but not again after that has failed', async () => {
+  const { host, one } = scene({ metadata: { one_server: 'a' } });
   const servers = [{ ...B, contextSize: 2 }, A];
   const refusal = { status: 400, body: { error: { code: 'context_length_exceeded' } } };
   expect(one.refused(one.choose(servers), 0, refusal)).toBe(true);
@@ -79,6 +79,10 @@ it('moves to a server with a larger context for a row that is too long', () => {
   expect([next?.devices, one.refused(next, 0, refusal)]).toEqual([['b'], false]);
   one.refused(next, 0, { status: 503, body: { error: { code: 'unreachable' } } });
   expect(one.choose(servers)?.devices).toEqual(['b']);
+  await host.advance(15_000);
+  expect(one.choose(servers)?.devices).toEqual(['a']);
+  one.answered('a', servers);
+  expect(one.refused(one.choose(servers), 1, refusal)).toBe(false);
 });
 
 it('leaves the server of earlier answers if it fails the only new row', async () => {
