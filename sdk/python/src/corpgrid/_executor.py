@@ -348,11 +348,7 @@ class Executor(concurrent.futures.Executor):
         return packed, self._dispatcher.settings(is_thorough)
 
     def _call(self, packed: tuple[Packed, Packed], kind: Hashable, args: tuple[Any, ...], kwargs: dict[str, Any], to: Receiver) -> Call:
-        session, known = self._dispatcher.session(), len(sent_globals)
-        arguments, settings = session.packer.pack_arguments(args, kwargs), packed[1]
-        if arguments.pickled[1] is not None:  # The settings have the caches of the globals that calls have needed.
-            settings = session.settings if known == len(sent_globals) else self._dispatcher.settings(is_thorough=False)
-        return Call(packed[0], arguments, kind, to, settings, self._control)
+        return Call(packed[0], self._dispatcher.session().packer.pack_arguments(args, kwargs), kind, to, packed[1], self._control)
 
     def _add(self, packed: tuple[Packed, Packed], kind: Hashable, args: tuple[Any, ...], kwargs: dict[str, Any], to: Receiver) -> None:
         self._dispatcher.add(self._call(packed, kind, args, kwargs, to))

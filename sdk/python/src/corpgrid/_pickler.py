@@ -21,12 +21,11 @@ from typing import Any
 import cloudpickle
 
 from ._errors import UnpicklableError
-from ._worker.cache_entries import CachedFunction
 from ._worker.dask_tasks import store_chunk
 from ._worker.language import dump_code, load_code
 from ._worker.libraries import SHARED_OBJECTS
 from ._worker.messages import Key
-from ._worker.module_values import is_dispatcher, is_generator, namespace_of
+from ._worker.module_values import CachedFunction, is_dispatcher, is_generator, namespace_of
 from ._worker.objects import is_own_module
 from ._worker.paths import local_path, to_worker, translated
 from ._worker.script_state import definition, make_class, make_function
@@ -94,11 +93,6 @@ def names_in(code: types.CodeType) -> frozenset[str]:
     return frozenset(code.co_names).union(*(names_in(each) for each in code.co_consts if type(each) is types.CodeType))
 
 
-def texts_in(code: types.CodeType) -> set[str]:
-    texts = {each for each in code.co_consts if type(each) is str}
-    return texts.union(*(texts_in(each) for each in code.co_consts if type(each) is types.CodeType))
-
-
 def may_look_up_globals(names: frozenset[str]) -> bool:
     """Whether code with these names may use globals that are not among them."""
     return not names.isdisjoint(("globals", "modules", "eval", "exec", "query", "__subclasses__", "__main__"))
@@ -110,6 +104,11 @@ def _has_namespace(names: frozenset[str]) -> bool:
 
 def _found_at_run_time(function: types.FunctionType, names: frozenset[str]) -> dict[str, object]:
     """The globals that the function can reach without naming them in its code."""
+
+    def texts_in(code: types.CodeType) -> set[str]:
+        texts = {each for each in code.co_consts if type(each) is str}
+        return texts.union(*(texts_in(each) for each in code.co_consts if type(each) is types.CodeType))
+
     has_namespace = _has_namespace(names)
     if not may_look_up_globals(names):
         return {}

@@ -22,10 +22,9 @@ from ._pickler import Pickler, Surveyor, is_atom, is_definition, is_script, may_
 from ._program.process import arguments
 from ._program.secrets import holds_secret, is_secret_variable
 from ._program.top import Top
-from ._worker.cache_entries import CachedFunction
 from ._worker.language import is_lazy
 from ._worker.messages import Key, Script
-from ._worker.module_values import is_user_class
+from ._worker.module_values import CachedFunction, is_user_class
 from ._worker.objects import is_own_module
 from ._worker.withheld import OWN_OBJECT
 
@@ -218,8 +217,9 @@ def _data_of_top(members: list[Global], dump: Dumper, top: Top | None) -> Dump |
             data = b"".join(dumped.stream)
             texts = [value for name, value in os.environ.items() if len(value) > 5 and is_secret_variable(name, value)]
             texts += [str(each) for each, sent in zip(sys.argv, arguments(), strict=False) if sent is None]
-            folders = os.path.dirname(os.path.abspath(top.source.file)), os.getcwd(), os.path.expanduser("~")
-            texts += [each for each in folders if len(each) > 1 and not top.drawn.issuperset(names)]
+            texts += [
+                each for each in (os.path.dirname(os.path.abspath(top.source.file)), os.getcwd(), os.path.expanduser("~")) if len(each) > 1
+            ]
             is_local = any(os.fsencode(each) in data for each in texts)
             is_own = any(top.decides_device(name) or top.is_bound_to_client(name) for name in names)
             is_own = is_own or (b"cuda" in data and not all(top.script.baseline[name,].is_data for name in names))

@@ -17,7 +17,7 @@ import warnings
 from collections.abc import Collection, Iterable, Iterator
 from pathlib import Path
 
-from .._program.imports import loaded_sources, main_sources
+from .._program.imports import loaded_sources
 from .._program.secrets import is_secret_file
 from .installed import NATIVE_FILE, Package
 
@@ -229,6 +229,17 @@ def _main_imports(main: types.ModuleType | None) -> tuple[set[str], set[str]]:
         modules |= found[0]
         strings |= found[1]
     return modules, strings
+
+
+def main_sources() -> list[str]:
+    """The script, the notebook's cells, or the text after `python -c`."""
+    names = getattr(sys.modules.get("__main__"), "__dict__", {})
+    if cells := names.get("_ih") if "get_ipython" in names else None:
+        return list(cells)
+    if names.get("__file__"):
+        with contextlib.suppress(SyntaxError, UnicodeError):
+            return [importlib.util.decode_source(_read_source(Path(names["__file__"])))]
+    return sys.orig_argv[-len(sys.argv) :][:1] if sys.argv[:1] == ["-c"] else []
 
 
 def _names_in(code: types.CodeType) -> Iterator[str]:

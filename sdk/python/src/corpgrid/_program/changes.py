@@ -18,20 +18,17 @@ from typing import Any
 import cloudpickle
 
 from .._errors import NotReproducibleError, UnpicklableError
-from .._pickler import sent_globals
 from .._pickling import pickle_whole
 from .._worker.libraries import LIBRARIES, read_libraries
-from .._worker.messages import Change, FilledCache, Settings, State, portable_filter
+from .._worker.messages import Change, Settings, State, portable_filter
 from .._worker.module_values import ATOMS, Key, can_be_refilled, is_data, is_dispatcher, is_user_class, namespace_of
-from .._worker.withheld import SECRET_FIX, Refusal
+from .._worker.withheld import SECRET_FIX, Withheld
 from . import process
-from .drawn import drawn_variables
 from .earlier import autoreloader, catch_up
-from .filled_caches import FilledCaches
 from .fingerprint import Fingerprint
 from .imports import Imported, record_of, records
 from .secrets import holds_secret, is_secret_file
-from .top import Top, is_device
+from .top import Top
 
 _MAX_VALUE_BYTES = 16 * 2**20
 _WATCHED_ITEMS = 1000
@@ -54,8 +51,6 @@ class Changes:
         self._known: set[str] = set()
         self._pickles: dict[tuple[str, Key], tuple[Fingerprint, bytes | None]] = {}
         self._hashed: list[tuple[object, Fingerprint]] = []
-        self._caches = FilledCaches(top)
-        self._filled: list[FilledCache] = []
         self._thread = threading.current_thread()
         self._libraries = read_libraries()
         self._pickled_libraries: tuple[object, list[tuple[str, bytes]]] = None, []
@@ -70,7 +65,6 @@ class Changes:
 
     def is_unchanged(self) -> bool:
         is_same = _are_identical(self._held(), self._items) and self._marks() == self._last_marks
-        is_same = is_same and self._caches.current() == self._filled
         return is_same and all(before.matches(Fingerprint(value)) for value, before in self._hashed)
 
     def settings(self) -> tuple[Settings, bool]:
@@ -85,15 +79,13 @@ class Changes:
         # First, because the program's thread may change a variable while another one examines it.
         opaque = self._watch(own)
         self._hashed = []
-        drawn = drawn_variables(own)
-        changes = [change for record in self._watched for change in self._changes_of(record, opaque, drawn)]
-        self._caches.find(own, {name for change in changes for name in change.key} - drawn)
-        self._filled = self._caches.current()
+        changes = [change for record in self._watched for change in self._changes_of(record, opaque)]
         # A module that copied a variable before it was changed must do so on the workers too.
         first = [each.name for each in own if any(key[-1] in each.words and (module, key) not in each.saw for module, key, *_ in changes)]
         state = State(changes, self._changed_libraries(), self._changed_variables(), self._arguments)
-        filters = [*map(portable_filter, warnings.filters)]
-        settings = Settings(state, first, process.logger_settings(), logging.root.manager.disable, filters, self._filled)
+        settings = Settings(
+            state, first, process.logger_settings(), logging.root.manager.disable, [*map(portable_filter, warnings.filters)]
+        )
         edited = {record.name: record.source for record in own if self._sent.get(record.name, record.source) != record.source}
         self._sent.update(edited)
         return settings, bool(edited)
@@ -122,7 +114,7 @@ class Changes:
             return {key: each for key, each in variables.items() if len(key) > 1 and self._top.ids.get(key[0]) == id(variables[key[:1]])}
         return variables
 
-    def _changes_of(self, record: Imported, opaque: set[int], drawn: Collection[str]) -> Iterable[Change]:
+    def _changes_of(self, record: Imported, opaque: set[int]) -> Iterable[Change]:
         variables, namespace = self._variables_of(record), namespace_of(record.module)
 
         def has_owner(key: Key) -> bool:
@@ -135,12 +127,10 @@ class Changes:
             if id(value) in opaque:
                 opaque.remove(id(value))
                 self._hashed.append((value, now))
-            is_changed = record.is_changed(key, now)
-            is_drawn = len(key) == 1 and key[0] in drawn and now.is_data and not (callable(value) or is_device(value))
-            if (is_changed or is_drawn) and has_owner(key):
+            if record.is_changed(key, now) and has_owner(key):
                 known = self._pickles.get((record.name, key))
                 if known is None or not known[0].matches(now):
-                    known = self._pickles[record.name, key] = now, _pickled(record, key, value, self._top, is_changed)
+                    known = self._pickles[record.name, key] = now, _pickled(record, key, value, self._top)
                 if known[1] is not None:
                     yield Change(record.name, key, known[1], key in record.baseline and record.baseline[key].id == id(value))
         yield from (Change(record.name, key, None, False) for key in record.baseline if key not in variables and has_owner(key))
@@ -176,7 +166,7 @@ class Changes:
         # Most of these are per thread. Those of the first one to submit count, because joblib submits later calls from other threads.
         if threading.current_thread() is self._thread:
             self._libraries = read_libraries()
-        return len(sys.modules), len(sent_globals), logs, [*warnings.filters], self._libraries, reloads, _environment(), [*sys.argv]
+        return len(sys.modules), logs, [*warnings.filters], self._libraries, reloads, _environment(), [*sys.argv]
 
 
 def _environment() -> object:
@@ -221,13 +211,20 @@ def _holders_of_parts(value: Any) -> list[object]:
     return [value, vars(value), value.__kwdefaults__, *(value.__closure__ or ())] if type(value) is types.FunctionType else []
 
 
-def _pickled(record: Imported, key: Key, value: Any, top: Top | None, is_changed: bool) -> bytes | None:
+class _Refusal:
+    def __init__(self, name: str, why: str, fix: str) -> None:
+        self._parts = f"Your change of {name} was not sent to the worker, because {why}.", fix
+
+    def __reduce__(self) -> tuple[Any, ...]:
+        return Withheld, self._parts
+
+
+def _pickled(record: Imported, key: Key, value: Any, top: Top | None) -> bytes | None:
     """The pickle of the value, or of a stand-in that raises. None if the worker keeps its own."""
     module = record.name
 
-    def refusal(why: str, fix: str = "Pass it as an argument, or set it in an initializer.") -> bytes | None:
-        message = f"Your change of {'.'.join((module, *key))} was not sent to the worker, because {why}."
-        return pickle.dumps(Refusal(message, fix), 5) if is_changed else None
+    def refusal(why: str, fix: str = "Pass it as an argument, or set it in an initializer.") -> bytes:
+        return pickle.dumps(_Refusal(".".join((module, *key)), why, fix), 5)
 
     inner = value.__func__ if type(value) in (staticmethod, classmethod) else value
     if callable(inner) and (getattr(inner, "__module__", None), getattr(inner, "__qualname__", None)) == (module, ".".join(key)):

@@ -12,9 +12,10 @@ from collections import Counter
 from collections.abc import Iterator
 from typing import Any
 
+from .._environment.own_code import main_sources
 from .._worker.module_values import Key, namespace_of
 from .fingerprint import Fingerprint
-from .imports import Imported, is_plainly_loaded, main_sources
+from .imports import Imported, is_plainly_loaded
 
 
 def autoreloader() -> Any:

@@ -3,17 +3,14 @@
 from __future__ import annotations
 
 import contextlib
-import importlib.util
 import os
 import re
 import sys
 import types
 from collections.abc import Iterator, Sequence
 from importlib.machinery import ModuleSpec, PathFinder, SourceFileLoader
-from pathlib import Path
 from typing import Any
 
-from .._worker.cache_entries import caches_in, entries_of
 from .._worker.language import is_lazy
 from .._worker.module_values import Key, is_user_file, namespace_of, variables_of
 from .fingerprint import Fingerprint
@@ -32,8 +29,6 @@ class Imported:
         self.is_checked = False
         """Its functions were compared with the source, or need not be."""
         self.baseline: dict[Key, Fingerprint] = {}
-        self.caches: dict[Key, tuple[Any, Fingerprint]] = {}
-        """Its cached functions, with their entries at the time of the baseline."""
         self.saw: set[tuple[str, Key]] = set()
         """The variables of other modules that it mentions, and that had been changed before its import ended."""
         self._lazy: dict[Key, Any] = {}
@@ -68,8 +63,6 @@ class Imported:
 
     def take_baseline(self) -> Imported:
         self.baseline = {key: Fingerprint(value) for key, value in self.variables()}
-        found = [each for name, value in list(namespace_of(self.module).items()) for each in caches_in(value, self.name, (name,))]
-        self.caches = {path: (cache, Fingerprint(entries_of(cache) if self.is_exact else [])) for path, cache in found}
         return self
 
 
@@ -138,17 +131,6 @@ def record_of(name: str) -> Imported | None:
 def loaded_sources() -> dict[str, bytes]:
     """By the absolute path of the file, which may have been edited since."""
     return {record.file: record.source for record in list(records.values()) if sys.modules.get(record.name) is record.module}
-
-
-def main_sources() -> list[str]:
-    """The script, the notebook's cells, or the text after `python -c`."""
-    names = getattr(sys.modules.get("__main__"), "__dict__", {})
-    if cells := names.get("_ih") if "get_ipython" in names else None:
-        return list(cells)
-    if names.get("__file__"):
-        with contextlib.suppress(OSError, SyntaxError, UnicodeError):
-            return [importlib.util.decode_source(Path(names["__file__"]).read_bytes())]
-    return sys.orig_argv[-len(sys.argv) :][:1] if sys.argv[:1] == ["-c"] else []
 
 
 def watch() -> None:

@@ -3,7 +3,6 @@
 import ast
 import contextlib
 import copy
-import functools
 import importlib.util
 import os
 import re
@@ -21,7 +20,6 @@ from .._worker.libraries import read_libraries
 from .._worker.messages import TopSource
 from .._worker.module_values import ATOMS, is_generator, is_user_class, is_user_file, namespace_of
 from .._worker.sources import sources_of, statements_in
-from .drawn import drawn_variables
 from .fingerprint import Fingerprint
 from .imports import Imported, records
 from .secrets import is_secret_source
@@ -35,7 +33,7 @@ _top: "Top | None" = None
 _take_late: Callable[[], None] | None = None
 """For a guard that could not be observed."""
 _is_excluded = False
-MAX_COPY = 16 * 2**20
+_MAX_COPY = 16 * 2**20
 _DEVICE = re.compile(r"(cpu|cuda|gpu|mps|xpu)(:\d+)?")
 
 
@@ -79,10 +77,6 @@ class Top:
         is_assigned = any(name in _attributes_assigned_by(each) for each in statements_in(self.source.text))
         return stream is not getattr(sys, f"__{name}__") and (is_seen or is_assigned)
 
-    @functools.cached_property
-    def drawn(self) -> frozenset[str]:
-        return drawn_variables([*self._modules], self.source.text)
-
     def is_data(self, name: str, value: object) -> bool:
         """Whether workers take the client's value of an unchanged global, because their run of the top may give another, as a clock does.
 
@@ -92,13 +86,13 @@ class Top:
         is_code = isinstance(value, type | types.ModuleType) or (callable(value) and hasattr(value, "__qualname__"))
         if not known or is_code or name.startswith("__") or not ((known.is_data and not callable(value)) or self._is_copyable(name)):
             return False
-        is_imported = name not in self.drawn and any(vars(record.module).get(name, self) is value for record in self._modules)
-        return self.sendable.get(name, True) and not (is_imported or is_device(value))
+        is_imported = any(vars(record.module).get(name, self) is value for record in self._modules)
+        return self.sendable.get(name, True) and not (is_imported or _is_device(value))
 
     def is_kept(self, name: str) -> bool:
         """Whether it holds an object of a library, and is either not sent, or is also referred to from elsewhere."""
         known, value = self.script.baseline.get((name,)), vars(self.script.module).get(name)
-        is_object = known is not None and not known.is_data and not is_device(value) and not is_generator(value)
+        is_object = known is not None and not known.is_data and not _is_device(value) and not is_generator(value)
         return is_object and not (self.sendable.get(name) and name in self._unshared)
 
     def _is_copyable(self, name: str) -> bool:
@@ -106,15 +100,15 @@ class Top:
         if name not in self.sendable:
             namespace = vars(self.script.module)
             sources = sources_of(name, self.source.text, lambda each: not issubclass(type(namespace.get(each)), types.ModuleType))
-            has_device = any(is_device(each[1:] if each[0] == "'" else namespace.get(each)) for each in sources)
+            has_device = any(_is_device(each[1:] if each[0] == "'" else namespace.get(each)) for each in sources)
             if has_device or is_generator(namespace[name]):
                 return False
-            return (self._deep.get(name) or Fingerprint(namespace[name], is_deep=True)).size < MAX_COPY
+            return (self._deep.get(name) or Fingerprint(namespace[name], is_deep=True)).size < _MAX_COPY
         return self.sendable[name]
 
     def decides_device(self, name: str) -> bool:
         """As `USE_CUDA` does, which must then be the worker's too."""
-        devices = [each for each, value in list(vars(self.script.module).items()) if is_device(value)]
+        devices = [each for each, value in list(vars(self.script.module).items()) if _is_device(value)]
         return any(name in sources_of(each, self.source.text, lambda _: False) for each in devices)
 
     def is_bound_to_client(self, name: str) -> bool:
@@ -122,10 +116,6 @@ class Top:
         namespace = vars(self.script.module)
         sources = sources_of(name, self.source.text, lambda each: not issubclass(type(namespace.get(each)), types.ModuleType))
         return any(map(is_secret_source, sources)) or ("id" in sources and "id" not in namespace)
-
-    def has_left(self, cache: object, entries: Fingerprint) -> bool:
-        """Whether a cached function had these entries at the guard."""
-        return self._is_exact and any(each is cache and known.matches(entries) for each, known in self.script.caches.values())
 
     def at_guard(self, record: Imported) -> Imported:
         """The record of a module, with the changes that the top has made."""
@@ -160,7 +150,7 @@ def _unshared_in(namespace: dict[str, Any]) -> set[str]:
     return found
 
 
-def is_device(value: object) -> bool:
+def _is_device(value: object) -> bool:
     return bool(_DEVICE.fullmatch(value)) if type(value) is str else type(value).__name__.lower() == "device"
 
 

@@ -7,7 +7,7 @@ import sys
 import time
 import traceback
 import types
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
@@ -15,7 +15,6 @@ from typing import Any
 from .._errors import GridError
 from . import background, kept, script, script_state
 from .absent import AbsentModules
-from .client_caches import ClientCaches
 from .encode import OversizeError, encode, named_classes
 from .files.folder import WorkFolder
 from .hints import add_hint
@@ -26,7 +25,6 @@ from .messages import (
     RECORD,
     STUB_MARK,
     Control,
-    FilledCache,
     Inputs,
     Outcome,
     Pickled,
@@ -127,8 +125,6 @@ class Runner:
         self._settings = AppliedSettings()
         self._applied: Pickled | None = None
         self._state: State | None = None
-        self._caches: ClientCaches
-        self._filled: Sequence[FilledCache] = ()
         self._limit = limit
         self._pickle_results = pickle_results
         self._max_calls = max_calls
@@ -151,7 +147,6 @@ class Runner:
                 self._failed_start = Outcome.TOP_RAISED, self._describe(error)
                 return
         become_child()
-        self._caches = ClientCaches()
         with self._folder.loading():
             self._settings.start(settings)
             with self._settings.loading():
@@ -160,7 +155,6 @@ class Runner:
             try:
                 with self._folder.loading(), self._settings.loading():
                     initializer, arguments = load_bytes(self._initializer)
-                    self._caches.fill(settings.caches, is_unused=True)
                 with background.noting_exit_handlers:
                     awaited(initializer(*arguments))
                 self._raise_if_caught()
@@ -263,7 +257,7 @@ class Runner:
                 if self._failed_start:
                     return self._failed_start
                 self._settings.follow(given)
-                self._applied, self._filled = settings, given.caches
+                self._applied = settings
             keep_bytes_of(arguments)
             while True:
                 # Each try gets its own arguments, because the failed one may have changed them.
@@ -271,8 +265,6 @@ class Runner:
                     in_function, in_arguments = ((), ()) if inputs is None else self._results_of(inputs, files)
                     target = self._function(function, files, in_function)
                     args, kwargs = to_worker(load(arguments, files, in_arguments))
-                    if self._filled:
-                        self._caches.fill(self._filled, is_unused=not (self._calls or self._initializer))
                 try:
                     with deadline(time_limit) if time_limit else _NO_CONTEXT, background.noting_exit_handlers:
                         forget_refusals()

@@ -142,14 +142,6 @@ class Change(NamedTuple):
     is_in_place: bool
 
 
-class FilledCache(NamedTuple):
-    module: str
-    path: tuple[str, ...]
-    """As `caches_in` gives it."""
-    entries: bytes
-    """A pickle of them, or of a stand-in that raises."""
-
-
 class HandlerSetting(NamedTuple):
     kind: str
     filters: Sequence[str]
@@ -210,7 +202,6 @@ class Settings(NamedTuple):
     loggers: Sequence[LoggerSetting] = ()
     disabled_level: int = 0
     filters: Sequence[WarningFilter] = ()
-    caches: Sequence[FilledCache] = ()
 
 
 class Layout(NamedTuple):

@@ -27,6 +27,7 @@ _DATA_PACKAGES = frozenset(
 _DATA_TYPES = ("SimpleNamespace", "complex", "range", "slice", "partial", "frozendict")
 _LIBRARY = os.path.dirname(os.__file__) + os.sep
 _CLIENT = os.path.dirname(os.path.dirname(__file__)) + os.sep
+CachedFunction: Any = type(functools.cache(abs))
 FrozenDict: Any = getattr(builtins, "frozendict", type("frozendict", (), {}))
 """Before Python 3.15, a class without instances."""
 ATOMS = (type(None), bool, int, float, complex, str, bytes)

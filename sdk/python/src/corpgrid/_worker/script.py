@@ -19,6 +19,7 @@ import cloudpickle
 
 from . import paths
 from .messages import TopSource
+from .module_values import CachedFunction
 from .rename import replace
 from .sources import sources_of
 
@@ -29,6 +30,8 @@ namespace = vars(_main)
 _top: tuple[TopSource, str, types.CodeType] | None = None
 from_top: dict[str, Any] = {}
 """The globals as the top has left them."""
+empty_caches: set[str] = set()
+"""The cached functions that the top has not filled, which are therefore only code."""
 _digests: dict[str, bytes] = {}
 _definitions: dict[str, Any] = {}
 _is_saved = False
@@ -47,6 +50,7 @@ def start() -> None:
         run_top(namespace, *_top)
         namespace.update({name: paths.result_to_worker(value) for name, value in namespace.items() if not name.startswith("__")})
         from_top.update(namespace)
+        empty_caches.update(name for name, value in from_top.items() if type(value) is CachedFunction and not value.cache_info().currsize)
         # A callback may change these before any call names them.
         _digests.update(
             {name: digest_of(value) for name, value in from_top.items() if type(value) in (dict, list, set) and name[:2] != "__"}

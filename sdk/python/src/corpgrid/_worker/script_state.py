@@ -15,7 +15,6 @@ from typing import Any
 import cloudpickle
 
 from . import script
-from .cache_entries import CachedFunction
 from .messages import Key, Script, Stream, Variable
 from .module_values import ABSENT, can_be_refilled, is_data, refill
 from .objects import is_own_module, tracked_id
@@ -44,14 +43,6 @@ class Outdated(BaseException):
 
 def _namespace(module: str) -> dict[str, Any]:
     return _namespaces.setdefault(module, {})
-
-
-def is_held(key: Key) -> bool:
-    return key in _held
-
-
-def count_held() -> int:
-    return len(_held)
 
 
 def make_function(code: types.CodeType, base: dict[str, Any], *rest: Any) -> Any:
@@ -159,7 +150,7 @@ def _is_imported(variable: Variable) -> bool:
 
 def _holds_data(name: str) -> bool:
     kind = type(script.from_top.get(name))
-    is_code = issubclass(kind, type | types.FunctionType | CachedFunction | types.ModuleType)
+    is_code = issubclass(kind, type | types.FunctionType | types.ModuleType) or name in script.empty_caches
     is_file = issubclass(kind, io.IOBase) and kind not in (io.BytesIO, io.StringIO)
     return name in script.from_top and not (is_code or is_file) and str(kind.__module__).partition(".")[0] not in _PLUMBING
 

@@ -1,22 +1,20 @@
-"""Finds what a script or a module computes each global from."""
+"""Finds what the top of a script computes each global from."""
 
 import ast
-import contextlib
 import functools
 import warnings
-from collections import Counter, defaultdict
+from collections import defaultdict
 from collections.abc import Callable, Iterator
 
 _DEFINITIONS = ast.FunctionDef, ast.AsyncFunctionDef, ast.ClassDef
 
 
 def _words_in(node: ast.AST) -> set[str]:
-    """The globals that it reads, its attributes after a dot, and its texts after a quote."""
+    """The globals that it reads, and its texts after a quote."""
     nodes = list(ast.walk(node))
     own = {each.arg for each in nodes if isinstance(each, ast.arg)}
     own.update(each.id for each in nodes if isinstance(each, ast.Name) and not isinstance(each.ctx, ast.Load))
     names = {each.id for each in nodes if isinstance(each, ast.Name)} - own
-    names |= {f".{each.attr}" for each in nodes if isinstance(each, ast.Attribute)}
     return names | {f"'{each.value}" for each in nodes if isinstance(each, ast.Constant) and isinstance(each.value, str)}
 
 
@@ -36,44 +34,9 @@ def _changed_by(node: ast.AST) -> Iterator[str]:
 
 
 def statements_in(text: str) -> list[ast.stmt]:
-    """Empty for a notebook's cell that is not valid."""
-    with contextlib.suppress(SyntaxError, ValueError), warnings.catch_warnings():
+    with warnings.catch_warnings():
         warnings.simplefilter("ignore")
         return ast.parse(text).body
-    return []
-
-
-def _assigned_by_functions(statements: list[ast.stmt]) -> Iterator[tuple[str, ast.AST]]:
-    """The globals that functions declare or change in place, each with its function."""
-    for function in (node for each in statements for node in ast.walk(each) if isinstance(node, ast.FunctionDef | ast.AsyncFunctionDef)):
-        nodes = [*ast.walk(function)]
-        changed = {name for node in nodes if isinstance(node, ast.Assign | ast.AugAssign | ast.Expr) for name in _changed_by(node)}
-        declared = {name for node in nodes if isinstance(node, ast.Global) for name in node.names}
-        yield from ((name, function) for name in declared | (changed & _words_in(function)))
-
-
-@functools.lru_cache(1)
-def reassigned_in(texts: tuple[str, ...]) -> set[str]:
-    """The globals that may have had several values. A notebook's cell may have run twice."""
-    statements = [*{ast.dump(each): each for text in texts for each in statements_in(text)}.values()]
-    counts = Counter(name for name, _ in _assigned_by_functions(statements) for _ in range(2))
-    for step in (steps := list[ast.AST](statements)):
-        if isinstance(step, ast.If | ast.Try | ast.ExceptHandler | ast.With):
-            steps += ast.iter_child_nodes(step)
-        elif isinstance(step, ast.For | ast.While):
-            counts.update(name for node in ast.walk(step) for name in _changed_by(node))
-        else:
-            counts.update(_changed_by(step))
-    return {name for name, count in counts.items() if count > 1}
-
-
-@functools.lru_cache(1024)
-def all_sources(text: str) -> dict[str, set[str]]:
-    """The direct ones, also of the globals that functions assign."""
-    sources = defaultdict(set, _direct_sources(text))
-    for name, function in _assigned_by_functions(statements_in(text)):
-        sources[name] = sources[name] | _words_in(function)
-    return dict(sources)
 
 
 @functools.cache
@@ -96,7 +59,7 @@ def _direct_sources(text: str) -> dict[str, set[str]]:
 
 
 def sources_of(name: str, text: str, follows: Callable[[str], bool]) -> set[str]:
-    """Other globals, attributes after a dot, and texts after a quote. It leaves out the sources of a global that `follows` refuses."""
+    """Other globals, and texts after a quote. It leaves out the sources of a global that `follows` refuses."""
     direct, found, waiting = _direct_sources(text), {name}, [name]
     for each in waiting:
         new = direct.get(each, set()) - found

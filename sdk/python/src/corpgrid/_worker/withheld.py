@@ -54,16 +54,6 @@ class Withheld:
         return refuse(self) if is_own_caller() else False
 
 
-class Refusal:
-    """Unpickles as a `Withheld`."""
-
-    def __init__(self, message: str, fix: str) -> None:
-        self._parts = message, fix
-
-    def __reduce__(self) -> tuple[Any, ...]:
-        return Withheld, self._parts
-
-
 def refuse(value: Withheld, *_: object, **__: object) -> NoReturn:
     message, fix, _kind = object.__getattribute__(value, "_parts")
     frame = sys._getframe(1)
