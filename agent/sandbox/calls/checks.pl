@@ -9,6 +9,8 @@ my $SOURCE = qr{(?:\.(?:py|ipynb|[Rr]|Rmd|jl|[cm]?[jt]sx?|rb|p[lm]|lua|php|(?:ba
 my $FOREIGN_CODE = qr{/(?:node_modules/|site-packages/|lib/python\d|\.\w)};
 # It searches the other text files and these archives (`ARCHIVE` of the client's used-sources.ts) only for variables.
 my ($FOREIGN_TEXT, $ARCHIVE) = (qr{/(?:node_modules/|site-packages/|lib/python\d|\.(?:git|venv|circleci))}, qr{\.(?:[jw]ar|zip|pyz|egg)\z});
+# A larger text is data (`MAX_TEXT_BYTES` there).
+my $MAX_TEXT_BYTES = 16 << 20;
 # The path and the name of a package of Node or R.
 my $PACKAGE = qr{^(?|(.*/node(?:_modules|js)?/((?:@[^/]+/)?[^/]+?)(?:\.(?:js|json|node))?)(?:/|\z)|(.*/([^/]+))/(?:DESCRIPTION|Meta/package\.rds)\z)};
 # A program, a shared library, or a module of Perl or Ruby. Python looks for its settings beside its program.
@@ -76,7 +78,7 @@ sub note_text {
   my ($real, $name) = @_;
   return if $name =~ (in_work($real) ? $FOREIGN_TEXT : $FOREIGN_CODE);
   my $text = keys %texts < $MAX_NAMES ? $real : $real =~ s{[^/]*?(\.[^./]*)?\z}{*$1}r;
-  return if $texts{$real} || $texts{$text} || !-f $real || !-s _ || $real !~ $ARCHIVE && index(start_of($real), "\0") >= 0;
+  return if $texts{$real} || $texts{$text} || !-f $real || !-s _ || $real !~ $ARCHIVE && (-s _ > $MAX_TEXT_BYTES || index(start_of($real), "\0") >= 0);
   return tell_use('incomplete', 'sources') if keys %texts >= 2 * $MAX_NAMES || length $text >= 256;
   $texts{$text} = 1;
 }

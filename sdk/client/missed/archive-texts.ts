@@ -4,14 +4,32 @@ import yauzl from 'yauzl';
 
 import { MIB } from '#contract/primitives.ts';
 
-/** Code and settings. An archive in an archive is a dependency. */
-const SEARCHED = /\.(class|py|[cm]?js|rb|sh|R|clj|groovy|properties|ya?ml|toml|ini|conf|xml)$|(^|\/)[^/]*(config|settings)[^/]*\.json$/;
+/** An archive in an archive is a dependency. */
+const SCRIPT = /\.(py|[cm]?js|rb|sh|R|clj|groovy)$/;
+const SETTINGS = /\.(properties|ya?ml|toml|ini|conf|xml)$|(^|\/)[^/]*(config|settings)[^/]*\.json$/;
 const MAX_MEMBER_BYTES = 8 * MIB;
 
-/** The name and the text of each member of a zip file that may name a variable. @throws if it is no zip file */
-export async function* archiveTexts(file: string): AsyncGenerator<[name: string, text: string]> {
+type Members = AsyncGenerator<[name: string, text: string]>;
+
+async function* membersOf(file: string, isWanted: (name: string) => boolean): Members {
   const zip = await yauzl.openPromise(file);
   for await (const entry of zip.eachEntry())
-    if (SEARCHED.test(entry.fileName) && entry.uncompressedSize <= MAX_MEMBER_BYTES)
+    if (isWanted(entry.fileName) && entry.uncompressedSize <= MAX_MEMBER_BYTES)
       yield [entry.fileName, (await buffer(await zip.openReadStreamPromise(entry))).toString('latin1')];
+}
+
+/** The folder of a jar's main class, with its slash. It is empty for the unnamed package, and without a main class. */
+async function mainFolderOf(file: string): Promise<string> {
+  for await (const [, manifest] of membersOf(file, (name) => name === 'META-INF/MANIFEST.MF'))
+    return /^Main-Class: *(\S+\.)/im.exec(manifest.replaceAll(/\r?\n /g, ''))?.[1]?.replaceAll('.', '/') ?? '';
+  return '';
+}
+
+/** The name and the text of each member of a zip file that may name a variable. @throws if it is no zip file */
+export async function* archiveTexts(file: string): Members {
+  const main = await mainFolderOf(file);
+  // A jar may have the code of all its dependencies, which name variables that the program does not need.
+  const isOwn = (name: string): boolean => /^(BOOT|WEB)-INF\/classes\//.test(name) || (main ? name.startsWith(main) : !name.includes('/'));
+  const isCode = (name: string): boolean => (name.endsWith('.class') ? isOwn(name) : SCRIPT.test(name) && (main === '' || isOwn(name)));
+  yield* membersOf(file, (name) => SETTINGS.test(name) || isCode(name));
 }

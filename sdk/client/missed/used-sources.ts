@@ -31,6 +31,9 @@ const OF_TOOLS = /(^|\/)(pyproject\.toml|tox\.ini|setup\.cfg)$/;
 const DOCUMENTATION = /(^|\/)(README|CHANGELOG|CONTRIBUTING)[^/]*$|\.(example|sample)$/i;
 /** A large table or log is data, whatever its rows quote. */
 const DATA = { name: /\.([ct]sv|jsonl|ndjson|log|fast[aq]|f[aq]|[sv]cf|sam)$/i, minBytes: MIB };
+const MAX_TEXT_BYTES = 16 * MIB;
+/** In such a command, a shard's own file is a program. In any other it is data. */
+const STARTS_OWN_FILE = /(^|[;&|] *|(?<![\w.-])((ba|da|z)?sh|source|python[\d.]*|-jar|-cp) +(-\w+ +)*)["']?(\.\/)?\{file\}/m;
 const ARCHIVE = /\.([jw]ar|zip|pyz|egg)$/;
 const MAX_EXCERPTS = 1000;
 const COMPILED = /^(\x7fELF|\xca\xfe\xba\xbe)/;
@@ -55,6 +58,7 @@ export class UsedSources {
   readonly #origin: JobOrigin;
   readonly #disk: LocalDisk;
   readonly #scripts: readonly string[];
+  readonly #dataFiles: ReadonlySet<string>;
   readonly #known = new Map<string, Needs>();
   readonly #knownTexts = new Map<string, string[]>();
 
@@ -62,6 +66,7 @@ export class UsedSources {
     this.#origin = origin;
     this.#disk = disk;
     this.#scripts = origin.command?.match(SHELL_SCRIPT) ?? [];
+    this.#dataFiles = new Set(STARTS_OWN_FILE.test(origin.command ?? '') ? [] : origin.shardFiles);
   }
 
   /** What the command and these files name. Their paths start at the project. */
@@ -99,8 +104,9 @@ export class UsedSources {
   #filesOf(subject: string): LocalFile[] {
     const { dir, name, ext } = path.parse(path.resolve(this.#origin.root, subject));
     const names = name === '*' ? this.#disk.namesIn(dir).filter((each) => path.extname(each) === ext) : [name + ext];
-    const files = names.flatMap((each) => (DOCUMENTATION.test(each) ? [] : (this.#disk.find(path.join(dir, each)) ?? [])));
-    return files.filter(({ stats }) => !DATA.name.test(ext) || stats.size <= DATA.minBytes);
+    const isSkipped = (each: string): boolean => DOCUMENTATION.test(each) || this.#dataFiles.has(path.posix.join(subject, '..', each));
+    const files = names.flatMap((each) => (isSkipped(each) ? [] : (this.#disk.find(path.join(dir, each)) ?? [])));
+    return files.filter(({ stats }) => ARCHIVE.test(ext) || stats.size <= (DATA.name.test(ext) ? DATA.minBytes : MAX_TEXT_BYTES));
   }
 
   /** The withheld variables to which a text file refers. */

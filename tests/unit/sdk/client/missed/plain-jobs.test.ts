@@ -194,6 +194,21 @@ describe.runIf(process.platform === 'linux')('a plain job', () => {
     expect(await opening(name, text, subject)).toBe('');
   });
 
+  it('does not search a text above 16 MiB', async () => {
+    const sized = (bytes: number) => '$API_KEY\n'.padEnd(bytes, 'a\n');
+    expect(await opening('a.txt', sized(16 * 1024 ** 2))).toMatch(/needed the variable API_KEY/);
+    expect(await opening('a.txt', sized(16 * 1024 ** 2 + 1))).toBe('');
+  });
+
+  it.each([
+    ['wc {file}', 'corpus/a.txt', /^$/],
+    ['./count.sh {file}', 'corpus/*.txt', /^$/],
+    ['sh -e {file}', 'corpus/a.txt', /needed the variable API_KEY/],
+  ])('searches a shard’s own file only if the command starts it: %s', async (command, subject, message) => {
+    const settings = { withheldVariables: ['API_KEY'], command, shardFiles: ['corpus/a.txt'] };
+    expect(await judge([[`text ${subject}`]], settings, { 'p/corpus/a.txt': 'echo $API_KEY' })).toMatch(message);
+  });
+
   it.each([
     ['java Main', /needed the variable JAVA_TOOL_OPTIONS/],
     ['sh a.sh', /^$/],
