@@ -59,9 +59,12 @@ it('makes no results folder for the files of programs', async () => {
 });
 
 it('leaves out large scratch data, and says so', async () => {
-  const staged = 'mkdir /tmp/cg-work; head -c 17M /dev/zero > /tmp/cg-work/a; echo 1 > /tmp/cg-work/b; cat /tmp/cg-work/b';
+  const staged = 'mkdir /tmp/cg-work; head -c 17M /dev/zero > /tmp/cg-work/a; echo 1 > /tmp/cg-work/b; sleep 0.02; wc /tmp/cg-work/a';
   const ran = await run(`${staged}; echo 2 > /tmp/cg-out`);
-  expect([ran.stdout, ran.stderr]).toEqual(['/tmp/cg-out:2\n', expect.stringContaining('/tmp/cg-work counts as scratch data')]);
+  expect([ran.stdout, ran.stderr]).toEqual([
+    '/tmp/cg-out:2\n/tmp/cg-work/b:1\n',
+    expect.stringContaining('/tmp/cg-work/a counts as scratch data'),
+  ]);
   expect((await run('head -c 2M /dev/zero > /tmp/cg-a; wc /tmp/cg-a', '--max-output 1M')).stdout).toBe('');
 });
 
@@ -69,6 +72,63 @@ it('returns a large file that was never read', async () => {
   const { shell } = await run('head -c 17M /dev/zero > /tmp/cg-out');
   expect((await shell('wc -c < results/outside-project/tmp/cg-out')).stdout).toBe(`${17 * 1024 ** 2}\n`);
 });
+
+it('does not lose many small files that were never read', async () => {
+  const { stdout } = await run('mkdir /tmp/cg-out; for i in $(seq 1500); do echo $i > /tmp/cg-out/$i; done');
+  expect(stdout.trim().split('\n')).toHaveLength(1500);
+});
+
+it('does not lose a private file that the command names', async () => {
+  const { shell } = await capturedHome({}, grid);
+  const script = 'umask 077; echo 1 > /tmp/cg-{index}.csv; mkdir /tmp/cg-d; cd /tmp/cg-d; echo 2 > b; echo 3 > $(mktemp)';
+  const ran = await shell(`corpgrid run --array 7-7 -- sh -c '${script}'; find results -type f | sed 's|.*/tmp/||' | sort`);
+  expect(ran, ran.stderr).toMatchObject({ code: 0, stdout: 'cg-7.csv\ncg-d/b\n', warnings: [] });
+});
+
+it.for(['/tmp', '~/.local/share/sim'])('does not lose a result in %s if --output finds no file', async (folder) => {
+  const { shell } = await capturedHome({}, grid);
+  const command = `--array 1-1 -- sh -c 'mkdir -p ${folder}; echo 5 > ${folder}/cg-{index}.csv'`;
+  const ran = await shell(`corpgrid run --output '*.csv' ${command}`);
+  const advice = /--capture --output '.*?'/.exec(ran.stderr)?.[0];
+  expect([ran.code, advice], ran.stderr).toEqual([1, expect.any(String)]);
+  const fixed = await shell(`corpgrid run ${advice} ${command} >&2; cat $(find results -name cg-1.csv)`);
+  expect(fixed, fixed.stderr).toMatchObject({ code: 0, stdout: '5\n', warnings: [] });
+});
+
+it('does not fail for scratch files and logs if --output finds no file', async () => {
+  expect((await run('echo 1 > /tmp/cg-a; cat /tmp/cg-a; echo 2 > /tmp/cg.log', `--output '*.csv'`)).stdout).toBe('');
+});
+
+it('does not send back the copies of inputs, or the caches of tsx and Jest', async () => {
+  const files = {
+    'project/data/a.csv': 'a\n',
+    'project/data/b.csv': 'b\n',
+    'project/ref': 'ref\n',
+    'project/lib/c': 'c\n',
+    'project/lib/d': 'd\n',
+  };
+  const caches = 'for d in tsx-1000 jest_rs; do mkdir /tmp/$d; echo 1 > /tmp/$d/$$; done';
+  const { shell } = await capturedHome(files, grid);
+  const script = `cp {file} /tmp/cg-in; cp ref /tmp/cg-ref; cp -r lib /tmp/cg-lib; cat /tmp/cg-in /tmp/cg-ref /tmp/cg-lib/c; ${caches}`;
+  const ran = await shell(`corpgrid run --each 'data/*.csv' -- sh -c '${script}' >&2; ls`);
+  expect(ran, ran.stderr).toMatchObject({ code: 0, stdout: 'data\nlib\nref\n', warnings: [] });
+});
+
+it('does not take ordinary settings for credentials', async () => {
+  const flags = '--env TOKENIZERS_PARALLELISM=false --env MAX_TOKENS=4096 --env SORT_KEY=customer_id --param token=sentence';
+  const { shell } = await capturedHome({ 'project/go.sh': 'echo false 4096 customer_id $1 > /tmp/cg-out; cat /tmp/cg-out' }, grid);
+  const ran = await shell(`corpgrid run ${flags} -- sh go.sh {token} >&2; cat $(find results -name cg-out) /dev/null`);
+  expect(ran, ran.stderr).toMatchObject({ code: 0, stdout: 'false 4096 customer_id sentence\n' });
+});
+
+it.for(['DB_PASS=made-up-4711', 'DATABASE_URL=postgres://ana:made-up-4711@db.example/a'])(
+  'does not return the password of %s',
+  async (variable) => {
+    const { shell } = await capturedHome({ 'project/go.sh': 'echo made-up-4711 > /tmp/cg-conf; echo 1 > /tmp/cg-out' }, grid);
+    const ran = await shell(`corpgrid run --env ${variable} -- sh go.sh; ${LIST}`);
+    expect(ran, ran.stderr).toMatchObject({ code: 0, stdout: '/tmp/cg-out:1\n' });
+  },
+);
 
 it.for(['--secret MY_TOKEN', '--env MY_TOKEN'])('returns no credential of %s', async (flag) => {
   await grid.corpgrid('devices', 'set', 'desk', '--trusted', 'on');

@@ -363,7 +363,7 @@ async function collectFailed({ tree, linked }: BorrowedSandbox, request: Prepare
 /** Like `collect`, but results outside the working directory are a problem too, unless the job has narrowed its files and gets some. */
 async function collectAll(borrowed: BorrowedSandbox, request: PreparedAttempt, ran: FinishedRun): Promise<string | null> {
   const { process, outputPath } = request;
-  const lost = process && (process.collect ?? process.collectChanges) ? await lostResults(borrowed, process) : null;
+  const lost = process && (process.collect ?? process.collectChanges) ? await lostResults(borrowed, process, ran) : null;
   if (lost === null) return collect(borrowed, request, ran);
   if (process?.session !== undefined) {
     warn(request, { code: 'outside', text: lost.text });

@@ -24,7 +24,7 @@ export const WITHOUT_DATA = [
 ];
 const SOFTWARE_IN_HOME = /^(go|Library|\.local\/(bin|lib\w*))$/;
 /** Hidden files, caches, locks, libraries, and the random numbers of Java's names. */
-const OF_PROGRAM = /^\.|cache|^torchinductor_|(^|[._-])(lock|pid|tmp|so)$|\d{15}/i;
+export const OF_PROGRAM = /^\.|cache|^(torchinductor_|jest_|tsx-\d+$)|(^|[._-])(lock|pid|tmp|so)$|\d{15}/i;
 const LOG = /(^|[._-])(logs?|(std)?err)$/i;
 
 export interface Leftover extends LeftFile {
@@ -32,6 +32,7 @@ export interface Leftover extends LeftFile {
   readonly top: string;
   /** The names on its path that are typical of the files that programs keep for themselves. */
   readonly doubts: readonly string[];
+  /** By its name, or that of a folder. */
   readonly isLog: boolean;
   /** False only if it is certain that nothing has read the file since its last change. */
   readonly isRead: boolean;
@@ -42,17 +43,21 @@ export interface LeftoverSearch extends Pick<TreeFiles, 'tmp' | 'outside' | 'rea
   /** The user's folders, which are neither hidden nor temporary. */
   readonly folders: readonly string[];
   readonly umask?: number | undefined;
-  /** The last bytes of the command's stdout and stderr. */
-  readonly printed: string;
+  /** The text of the command, and the last bytes of its stdout and stderr. */
+  readonly named: string;
   /** The files that a watched command last opened only for writing. */
   readonly unread: readonly string[];
   readonly isInput: (seenAs: string, stats: Stats) => boolean;
 }
 
-/** `mkstemp` and `mkdtemp` make private entries. A program that prints such a name has saved something there. */
-function isTemporary(name: string, { mode }: Stats, { umask = 0, printed }: LeftoverSearch): boolean {
-  const isPrivate = (mode & 0o044) === 0 && ((umask & 0o044) !== 0o044 || /^R?tmp|^pytest-of-/.test(name));
-  return isPrivate && !printed.includes(`/${name}`);
+interface Folder extends Pick<Leftover, 'seenAs' | 'top' | 'doubts' | 'isLog'> {
+  /** It is private and named, so the modes of its entries say nothing. */
+  readonly isPrivate?: boolean;
+}
+
+/** `mkstemp` and `mkdtemp` make private entries. A command that has or prints such a name has saved something there. */
+function isPrivate(name: string, { mode }: Stats, { umask = 0 }: LeftoverSearch): boolean {
+  return (mode & 0o044) === 0 && ((umask & 0o044) !== 0o044 || /^R?tmp|^pytest-of-/.test(name));
 }
 
 /** It follows no link, and leaves out empty files, caches, and programs that the command has built and started. */
@@ -70,7 +75,7 @@ export async function findLeftovers(search: LeftoverSearch): Promise<Leftover[]>
   }
 
   const found: Leftover[] = [];
-  const folders: Pick<Leftover, 'seenAs' | 'top' | 'doubts'>[] = [{ seenAs: outside === undefined ? '/tmp' : '', top: '', doubts: [] }];
+  const folders: Folder[] = [{ seenAs: outside === undefined ? '/tmp' : '', top: '', doubts: [], isLog: false }];
   for (const folder of folders) {
     const names = ifPossible(() => readdirSync(onDisk(folder.seenAs))) ?? [];
     if (folder.top !== '' && names.some((name) => CACHE_TAGS.has(name))) continue;
@@ -83,13 +88,16 @@ export async function findLeftovers(search: LeftoverSearch): Promise<Leftover[]>
         continue;
       }
       const inHome = seenAs.startsWith(`${home}/`) ? seenAs.slice(home.length + 1) : '';
-      if (stats === undefined || isHomeCache(inHome) || SOFTWARE_IN_HOME.test(inHome) || isTemporary(name, stats, search)) continue;
+      if (stats === undefined || isHomeCache(inHome) || SOFTWARE_IN_HOME.test(inHome)) continue;
+      const isNewlyPrivate = !folder.isPrivate && isPrivate(name, stats, search);
+      if (isNewlyPrivate && !search.named.includes(`/${name}`)) continue;
       if (WITHOUT_DATA.some((pattern) => pattern.test(stats.isDirectory() ? `${seenAs}/` : seenAs))) continue;
       const isDoubtful = OF_PROGRAM.test(name) || ofTools.includes(folder.seenAs);
-      const entry = { seenAs, top: folder.top || seenAs, doubts: isDoubtful ? [...folder.doubts, name] : folder.doubts };
-      if (stats.isDirectory()) folders.push(entry);
+      const doubts = isDoubtful ? [...folder.doubts, name] : folder.doubts;
+      const entry = { seenAs, top: folder.top || seenAs, doubts, isLog: folder.isLog || LOG.test(name) };
+      if (stats.isDirectory()) folders.push({ ...entry, isPrivate: folder.isPrivate || isNewlyPrivate });
       if (!stats.isFile() || stats.size === 0 || (outside !== undefined && stats.ctimeMs < readyMs) || isInput(seenAs, stats)) continue;
-      const file = { ...entry, location: onDisk(seenAs), stats, isLog: LOG.test(name), isRead: isRead(seenAs, stats) };
+      const file = { ...entry, location: onDisk(seenAs), stats, isRead: isRead(seenAs, stats) };
       if (!(file.isRead && stats.mode & 0o100)) found.push(file);
     }
   }

@@ -10,7 +10,7 @@ import { parentsOf } from '#runtime/files/relative-path.ts';
 
 import type { LeftFiles, PreparedProcess } from '../../driver.ts';
 import type { BorrowedSandbox } from '../sandbox-pool.ts';
-import { findLeftovers, type Leftover } from './leftovers.ts';
+import { findLeftovers, type Leftover, OF_PROGRAM } from './leftovers.ts';
 import { writesBehindLinks } from './linked-writes.ts';
 import { leadsToUser, outerWrites } from './outer-writes.ts';
 import { returnedLeftovers } from './returned-leftovers.ts';
@@ -85,8 +85,10 @@ function inputTest(borrowed: BorrowedSandbox): (location: string, stats: Stats) 
  */
 export async function lostResults(
   borrowed: BorrowedSandbox,
-  { outputs = [] }: PreparedProcess,
+  process: PreparedProcess,
+  ended: Ended,
 ): Promise<{ readonly text: string; readonly isDeclared: boolean } | null> {
+  const { outputs = [] } = process;
   const { tree, captured } = borrowed;
   const { outside } = tree.files();
   if (outside === undefined || captured === undefined) return null;
@@ -98,7 +100,12 @@ export async function lostResults(
     .map(([, end]) => end)
     .filter((end) => !end.includes('/.'));
   const collected = hasOuterOutputs === true ? outputs : [];
-  const names = linked?.locations ?? (await outerWrites(outside, isInput, [...foldersOf(borrowed), ...ends], collected));
+  const names = linked?.locations ?? [
+    ...new Set([
+      ...(await outerWrites(outside, isInput, [...foldersOf(borrowed), ...ends], collected)),
+      ...(await unreturnedResults(borrowed, process, ended)),
+    ]),
+  ];
   if (names.length === 0) return null;
   const patterns = new Set(names.map((name) => `${escapeGlob(path.posix.dirname(name))}/*${escapeGlob(path.posix.extname(name))}`));
   const flags = [...patterns].slice(0, MAX_NAMED_FILES).map((pattern) => `--output ${shellWord(pattern)}`);
@@ -108,7 +115,14 @@ export async function lostResults(
   return { text: `the command wrote ${listOf(names)} outside the working directory: ${input}${fix}`, isDeclared: linked !== undefined };
 }
 
-function leftoversOf(borrowed: BorrowedSandbox, { stdout, stderr, observed }: Ended): Promise<Leftover[]> {
+/** The command with the values of its variables. In a script, a placeholder has become one. */
+function commandText({ tree }: BorrowedSandbox, { argv = [], env }: PreparedProcess): string {
+  const values = new Map(Object.entries({ ...tree.environment, ...env }));
+  const text = argv.join(' ').replaceAll(/["']/g, '').replaceAll('~/', '$HOME/');
+  return text.replaceAll(/\$\w+|\$\{\w+(:-[^}]*)?\}/g, (variable) => values.get(/\w+/.exec(variable)?.[0] ?? '') ?? variable);
+}
+
+function leftoversOf(borrowed: BorrowedSandbox, process: PreparedProcess, { stdout, stderr, observed }: Ended): Promise<Leftover[]> {
   const { tree, captured } = borrowed;
   const hasUserPaths = tree.files().outside !== undefined;
   return findLeftovers({
@@ -116,7 +130,7 @@ function leftoversOf(borrowed: BorrowedSandbox, { stdout, stderr, observed }: En
     home: (hasUserPaths && tree.environment['HOME']) || '/tmp',
     folders: hasUserPaths ? foldersOf(borrowed) : [],
     umask: captured?.view.umask,
-    printed: stdout + stderr,
+    named: commandText(borrowed, process) + stdout + stderr,
     unread: observed.flatMap(({ kind, subject }) => (kind === 'unread' ? subject : [])),
     isInput: inputTest(borrowed),
   });
@@ -125,6 +139,15 @@ function leftoversOf(borrowed: BorrowedSandbox, { stdout, stderr, observed }: En
 /** A command that starts like its user's gets its leftovers back, unless the job has chosen other outputs. */
 const startsLikeUser = ({ captured }: BorrowedSandbox, { session }: PreparedProcess): boolean =>
   captured !== undefined && captured.view.scope !== 'project' && session === undefined;
+
+/** The leftovers of a job with declared outputs that look like results. */
+async function unreturnedResults(borrowed: BorrowedSandbox, process: PreparedProcess, ended: Ended): Promise<string[]> {
+  if (!startsLikeUser(borrowed, process) || process.collect === undefined) return [];
+  const command = commandText(borrowed, process);
+  const isNamed = (seenAs: string): boolean => command.includes(seenAs) && !OF_PROGRAM.test(path.posix.basename(seenAs));
+  const unread = (await leftoversOf(borrowed, process, ended)).filter(({ isLog, isRead }) => !isLog && !isRead);
+  return unread.flatMap(({ seenAs, doubts }) => (doubts.length === 0 || isNamed(seenAs) ? seenAs : []));
+}
 
 /** `LeftFiles.leftovers` of a successful command. `log` gets a line about what is left out. */
 export function leftoverSource(
@@ -135,7 +158,8 @@ export function leftoverSource(
 ): LeftFiles['leftovers'] {
   if (!startsLikeUser(borrowed, process) || process.collect !== undefined) return undefined;
   return async (roomBytes) => {
-    const { files, omitted } = await returnedLeftovers(await leftoversOf(borrowed, ended), borrowed, process, ended.observed, roomBytes);
+    const all = await leftoversOf(borrowed, process, ended);
+    const { files, omitted } = await returnedLeftovers(all, borrowed, process, ended.observed, roomBytes);
     if (omitted.length > 0) log(`${listOf(omitted)} counts as scratch data. To get it, write it to the working directory`);
     return files;
   };
@@ -148,7 +172,7 @@ export async function tmpWarnings(
   ended: Ended,
   hasResult: boolean,
 ): Promise<ShardWarning[]> {
-  const all = startsLikeUser(borrowed, process) ? [] : await leftoversOf(borrowed, ended);
+  const all = startsLikeUser(borrowed, process) ? [] : await leftoversOf(borrowed, process, ended);
   const likely = all.filter(({ doubts, isLog, isRead }) => doubts.length === 0 && !isLog && !(hasResult && isRead));
   const left = likely.flatMap(({ seenAs, top }) => (/^\/tmp\/[^/]+$/.test(top) ? seenAs : []));
   const text = `the command wrote ${listOf(left)}, but /tmp is discarded. Write to the working directory`;
