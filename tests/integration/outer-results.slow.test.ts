@@ -81,7 +81,9 @@ it('does not lose many small files that were never read', async () => {
 it('does not lose a private file that the command names', async () => {
   const { shell } = await capturedHome({}, grid);
   const script = 'umask 077; echo 1 > /tmp/cg-{index}.csv; mkdir /tmp/cg-d; cd /tmp/cg-d; echo 2 > b; echo 3 > $(mktemp)';
-  const ran = await shell(`corpgrid run --array 7-7 -- sh -c '${script}'; find results -type f | sed 's|.*/tmp/||' | sort`);
+  const ran = await shell(
+    `corpgrid run --array 7-7 -- sh -c '${script}'; find results -type f -path '*/outside-project/*' | sed 's|.*/tmp/||' | sort`,
+  );
   expect(ran, ran.stderr).toMatchObject({ code: 0, stdout: 'cg-7.csv\ncg-d/b\n', warnings: [] });
 });
 
@@ -93,10 +95,6 @@ it.for(['/tmp', '~/.local/share/sim'])('does not lose a result in %s if --output
   expect([ran.code, advice], ran.stderr).toEqual([1, expect.any(String)]);
   const fixed = await shell(`corpgrid run ${advice} ${command} >&2; cat $(find results -name cg-1.csv)`);
   expect(fixed, fixed.stderr).toMatchObject({ code: 0, stdout: '5\n', warnings: [] });
-});
-
-it('does not fail for scratch files and logs if --output finds no file', async () => {
-  expect((await run('echo 1 > /tmp/cg-a; cat /tmp/cg-a; echo 2 > /tmp/cg.log', `--output '*.csv'`)).stdout).toBe('');
 });
 
 it('does not send back the copies of inputs, or the caches of tsx and Jest', async () => {
@@ -112,13 +110,6 @@ it('does not send back the copies of inputs, or the caches of tsx and Jest', asy
   const script = `cp {file} /tmp/cg-in; cp ref /tmp/cg-ref; cp -r lib /tmp/cg-lib; cat /tmp/cg-in /tmp/cg-ref /tmp/cg-lib/c; ${caches}`;
   const ran = await shell(`corpgrid run --each 'data/*.csv' -- sh -c '${script}' >&2; ls`);
   expect(ran, ran.stderr).toMatchObject({ code: 0, stdout: 'data\nlib\nref\n', warnings: [] });
-});
-
-it('does not take ordinary settings for credentials', async () => {
-  const flags = '--env TOKENIZERS_PARALLELISM=false --env MAX_TOKENS=4096 --env SORT_KEY=customer_id --param token=sentence';
-  const { shell } = await capturedHome({ 'project/go.sh': 'echo false 4096 customer_id $1 > /tmp/cg-out; cat /tmp/cg-out' }, grid);
-  const ran = await shell(`corpgrid run ${flags} -- sh go.sh {token} >&2; cat $(find results -name cg-out) /dev/null`);
-  expect(ran, ran.stderr).toMatchObject({ code: 0, stdout: 'false 4096 customer_id sentence\n' });
 });
 
 it.for(['DB_PASS=made-up-4711', 'DATABASE_URL=postgres://ana:made-up-4711@db.example/a'])(

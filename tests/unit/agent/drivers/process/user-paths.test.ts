@@ -98,10 +98,10 @@ describe.runIf(hasFullSandbox)('a command that starts as its user’s does', () 
   });
 
   /** The paths in the result, or the reason of the failure. */
-  async function resultOf(script: string, outputs?: string[]): Promise<string> {
+  async function resultOf(script: string, outputs?: string[], variables: object = {}): Promise<string> {
     const target = path.join(folder, randomUUID());
     const order = {
-      env: { ...envOf(), ...inputs },
+      env: { ...envOf(), ...inputs, ...variables },
       argv: ['sh', '-c', script],
       changes: true,
       outputs,
@@ -131,6 +131,17 @@ describe.runIf(hasFullSandbox)('a command that starts as its user’s does', () 
   it('may leave other files behind if it gets those that it names', async () => {
     expect(await resultOf('echo | tee ~/b >a.csv', ['*.csv'])).toBe('a.csv');
     expect(await resultOf('echo >../a.csv', ['*.csv'])).toContain('outside the working directory');
+  });
+
+  it('does not fail for scratch files and logs if it gets no file that it names', async () => {
+    expect(await resultOf('echo 1 >/tmp/a; cat /tmp/a; echo 2 >/tmp/run.log', ['*.csv'])).toBe('');
+    expect(await resultOf('echo 1 >/tmp/a', ['*.csv'])).toContain('/tmp/a outside the working directory');
+  });
+
+  it('does not take ordinary settings for credentials', async () => {
+    const variables = { TOKENIZERS_PARALLELISM: 'false', MAX_TOKENS: '4096', SORT_KEY: 'customer_id', CORPGRID_PARAM_TOKEN: 'sentence' };
+    const script = 'echo false 4096 customer_id sentence >/tmp/out; cat /tmp/out';
+    expect(await resultOf(script, undefined, variables)).toContain('outside-project/tmp/out');
   });
 
   describe('in an image', () => {
