@@ -373,15 +373,17 @@ export class ModelCatalog {
     });
   }
 
-  #serverTraits(model: ModelRow): Pick<FoundModel, ServerAbility | 'chatContextSize' | 'variants' | 'hasReadImages'> {
-    if (model.size !== UPSTREAM_SIZE) return {};
+  #serverTraits({ model, stored }: Entry): Pick<FoundModel, ServerAbility | 'chatContextSize' | 'variants' | 'hasReadImages'> {
+    if (stored !== null) return {};
+    const variants = variantsOf(this.#permittedOffers(model.name, (one) => isServedBy(one, model)));
+    // Each agent chooses the context of its own file.
+    if (model.size !== UPSTREAM_SIZE) return { variants };
     const offered = [...this.#offers.values()].flatMap(({ models }) => models.find((one) => isServedBy(one, model)) ?? []);
     if (offered.length === 0) return { hasReadImages: false };
-    const permitted = this.#permittedOffers(model.name, (one) => isServedBy(one, model));
     return {
       ...abilitiesFrom((ability) => offered.every((one) => one[ability])),
       chatContextSize: offered.find(({ chatContextSize }) => chatContextSize)?.chatContextSize,
-      variants: variantsOf(permitted),
+      variants,
       hasReadImages: offered.some(({ readsImages }) => readsImages),
     };
   }
@@ -413,7 +415,7 @@ export class ModelCatalog {
       architecture: row?.header.architecture,
       images: imageInputOf({ stored: row, serving: this.#serving, offering }),
       hasReadImages: hasPassed(trial ?? row?.trial, 'images'),
-      ...this.#serverTraits(model),
+      ...this.#serverTraits(entry),
       hasUnidentifiedWeights: model.size === UPSTREAM_SIZE && (server === undefined || !isSelfContained(server)),
       definition: entry.definition,
       fixedName: this.#fixedNameOf(entry),

@@ -77,7 +77,8 @@ export const modelsRouterActor = defineActor({
       const { model, isContextAssumed } = same.find((one) => one.isContextAssumed !== true) ?? first;
       const abilities = abilitiesFrom((ability) => [false, true].find((value) => same.some((one) => one[ability] === value)));
       const chatContextSize = same.find((one) => one.chatContextSize)?.chatContextSize;
-      const variants = first.model.size === UPSTREAM_SIZE ? joinVariants(same.flatMap((one) => one.variants ?? [])) : undefined;
+      const variants =
+        first.model.size === UPSTREAM_SIZE || first.variants ? joinVariants(same.flatMap((one) => one.variants ?? [])) : undefined;
       const traits = { model, isContextAssumed, chatContextSize, variants, ...abilities, kind: same.find((one) => one.kind)?.kind };
       return withLargestContext({ ...first, ...traits, pool: entry.router, images, hasReadImages, createdAt });
     }

@@ -1,16 +1,17 @@
 import { HASHED_ORIGIN } from '#contract/agent/upstream-report.ts';
+import { UPSTREAM_SIZE } from '#contract/inference/models.ts';
 
 import type { FoundModel, OfferedModel, ServerVariants } from './model-pool.protocol.ts';
 
-/** Upstreams that list one id count as one model, although their files and contexts may differ. */
+/** Upstreams that list one id count as one model, although their files and contexts may differ. So may the contexts of agents' own files. */
 
 export function variantsOf(offered: readonly (OfferedModel & { readonly device: string })[]): ServerVariants {
   return joinVariants(
-    offered.map(({ device, contextSize, sequences = 1, isContextAssumed, weights, replica, origin = device }) => ({
+    offered.map(({ device, size, contextSize, sequences = 1, isContextAssumed, weights, replica, origin = device }) => ({
       contextSizes: isContextAssumed === true ? [] : [contextSize],
       weights: weights === undefined ? [] : [weights],
       hasUnknownContext: isContextAssumed === true,
-      upstreams: Number(replica === undefined),
+      upstreams: Number(size === UPSTREAM_SIZE && replica === undefined),
       servers: [{ device, origin: replica ? HASHED_ORIGIN : origin, contextSize: isContextAssumed ? 0 : contextSize, sequences }],
     })),
   );

@@ -4,11 +4,12 @@ import type { FoundModel } from '#actors/model-pool/model-pool.protocol.ts';
 import { largestServersOf, smallerServersOf } from '#actors/model-pool/server-variants.ts';
 import type { GenerationRequest } from '#contract/inference/generation.ts';
 import type { ModelTask } from '#contract/inference/model-task.ts';
+import { GridError } from '#runtime/errors.ts';
 
 import type { HttpReply } from './dialect.ts';
 import type { Whole } from './http-reply.ts';
 import { ignoredHeader } from './ignored-header.ts';
-import { admitToModel, checkServerKind, type EndpointCall, type InferenceContext, requireModel } from './intake.ts';
+import { admitToModel, checkServerKind, type EndpointCall, findModel, type InferenceContext, requireModel } from './intake.ts';
 import { taskDifferences } from './server-differences.ts';
 import { TaskPieces, type TaskWork } from './task-pieces.ts';
 import { type Tier, tierFor, waitingAs } from './tier.ts';
@@ -35,6 +36,19 @@ const Undecided = z
   .object({ truncate: z.null(), truncation: z.null(), truncation_side: z.string().nullable(), truncation_direction: z.string().nullable() })
   .partial()
   .transform((body) => ((body.truncation_side ?? body.truncation_direction)?.toLowerCase() === 'left' ? 'start' : 'end'));
+
+/** The error for a task whose pieces may have been truncated at different lengths. A server computes all values in one attempt. */
+async function changeOfContext(
+  context: InferenceContext,
+  { by }: EndpointCall,
+  { model, hasUnidentifiedWeights }: FoundModel,
+  task: ModelTask,
+): Promise<GridError | undefined> {
+  if (hasUnidentifiedWeights === true || !('truncation' in task) || task.truncation === undefined) return undefined;
+  const now = await findModel(context, by, model.name).catch(() => null);
+  if (now === null || now.model.contextSize === model.contextSize) return undefined;
+  return new GridError('MODEL_FAILED', `the context of the model ${model.name} was changed during the request`, { fix: 'try again' });
+}
 
 /** @throws as `admitToModel` */
 export async function startTask(context: InferenceContext, call: EndpointCall, asked: Task): Promise<Whole> {
@@ -71,8 +85,9 @@ export async function startTask(context: InferenceContext, call: EndpointCall, a
   return {
     headers,
     cancel: () => pieces.cancel(),
-    over: pieces.over.then(({ promptTokens, device, signs, failure }) => {
+    over: pieces.over.then(async ({ promptTokens, device, signs, failure: own }) => {
       admitted.settle(promptTokens);
+      const failure = own ?? (await changeOfContext(context, call, found, task.task));
       return {
         ...(failure === undefined ? task.render(promptTokens) : { ...task.formatError(failure), cause: failure }),
         ...(device === undefined ? {} : { device, signs }),

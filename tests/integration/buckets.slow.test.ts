@@ -273,7 +273,7 @@ it('fails a job instead of replacing a file that another has written meanwhile',
   front.intercept = () => false;
   await (await client.run({ ...job, run: 'echo 2 > x' })).wait();
   release();
-  expect(await slow.wait()).toMatchObject({ state: 'failed', reason: expect.stringMatching(/has meanwhile written x.*own prefix/s) });
+  expect(await slow.wait()).toMatchObject({ state: 'failed', reasons: [{ reason: expect.stringContaining('meanwhile written x') }] });
   expect(await front.texts('taken/')).toMatchObject({ x: '2\n' });
 });
 

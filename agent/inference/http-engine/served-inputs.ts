@@ -13,17 +13,22 @@ export interface ServerTokenizer {
   readonly contextSize: number | undefined;
   /** The server obeys vLLM's fields for truncation. */
   readonly truncates: boolean;
+  /** The names of control tokens in a text to embed must not be parsed, as the server would. */
+  readonly readsNamesAsText?: boolean;
 }
 
 type Input = string | Tokens;
+
+const mayNameToken = (input: Input): input is string => typeof input === 'string' && /[<[]/.test(input);
 
 /** Encloses lists of tokens, which servers take as they are, and truncates unless the server does. @throws ServedError */
 export async function embeddingInputs(
   { from, items }: { readonly from: number; readonly items: readonly Input[] },
   asked: Truncation | undefined,
-  { read, contextSize = Infinity, truncates }: ServerTokenizer,
+  { read, contextSize = Infinity, truncates, readsNamesAsText = false }: ServerTokenizer,
 ): Promise<readonly Input[]> {
-  if (typeof items[0] === 'string' && (truncates || asked === undefined)) return items;
+  const needsTokens = (asked !== undefined && !truncates) || (readsNamesAsText && items.some(mayNameToken));
+  if (typeof items[0] === 'string' && !needsTokens) return items;
   const own = await read('a', true, false);
   const enclosed = await read('a', true, true);
   const at = enclosed.findIndex((token) => token === own[0]);
@@ -34,7 +39,8 @@ export async function embeddingInputs(
     begin: enclosed.slice(0, Math.max(0, at)),
     end: at < 0 ? [] : enclosed.slice(at + own.length),
     blank: own[0] ?? 0,
-    read: async (text: string, _name: string, side?: Truncation['side']) => cutTokens(await read(text, true, false), contextSize, side),
+    read: async (text: string, _name: string, side?: Truncation['side']) =>
+      cutTokens(await read(text, !readsNamesAsText, false), contextSize, side),
   };
   return Promise.all(items.map((input, index) => embeddingInput(input, `input ${from + index}`, { model, truncation: asked }))).catch(
     (error: unknown) => Promise.reject(error instanceof Failure ? new ServedError(error.code, error.message) : error),
@@ -53,6 +59,15 @@ export async function refuseUncutPairs(
   const longest = Math.max(...lengths);
   if (asked > (maxQueryTokens ?? Infinity) || longest > (maxDocumentTokens ?? Infinity) || asked + longest > (maxTokens ?? Infinity))
     throw cannotTruncate();
+}
+
+/** @throws ServedError if a text has the name of a control token, which the server would read otherwise than the built-in engine */
+export async function refuseControlTokens(texts: readonly string[], { read }: ServerTokenizer): Promise<void> {
+  for (const text of texts.filter(mayNameToken)) {
+    const [parsed, plain] = await Promise.all([read(text, true, false), read(text, false, false)]);
+    if (parsed.join() !== plain.join())
+      throw new ServedError('UNSUPPORTED', 'only the built-in engine reads a text with the name of a control token, such as [SEP]');
+  }
 }
 
 export function cannotTruncate(): ServedError {

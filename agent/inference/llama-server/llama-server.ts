@@ -7,7 +7,7 @@ import { z } from 'zod';
 import { controlNamesOf } from '#agent/inference/chat/control-names.ts';
 import { ExitCause, isCrash } from '#agent/inference/engine-crash.ts';
 import type { EngineEvents, StartEngine } from '#agent/inference/engine.ts';
-import { readModelPurpose, readModelTokens } from '#agent/inference/gguf-header.ts';
+import { readModelFrame, readModelPurpose, readModelTokens } from '#agent/inference/gguf-header.ts';
 import { hostEnvironment } from '#agent/inference/host-environment.ts';
 import type { LoadOptions } from '#agent/inference/host-protocol.ts';
 import { readLines } from '#agent/inference/llama-cpp/forked-host.ts';
@@ -28,6 +28,7 @@ import { lowerPriority } from '#runtime/os/priority.ts';
 import { createHttpClient, type HttpClient, ServedError } from '../http-engine/http-client.ts';
 import { tolerateSilence } from '../http-engine/long-silence.ts';
 import { type ServedBackend, serveEngine } from '../http-engine/served-engine.ts';
+import { refuseControlTokens } from '../http-engine/served-inputs.ts';
 import { computeByHttp } from '../http-engine/served-tasks.ts';
 import { threadShare } from '../thread-share.ts';
 import { freePort } from './free-port.ts';
@@ -87,6 +88,7 @@ function createBackend(
   let closed = false;
   const exitCause = new ExitCause();
   let loadedContext: number | undefined;
+  let isCausal = false;
   let traits: LlamaTraits | undefined;
   let slots: ServerSlots | undefined;
   /** Undefined without a projector. */
@@ -94,6 +96,7 @@ function createBackend(
 
   function start(port: number, key: string, load: LoadOptions): void {
     const { modelPath, contextSize, sequences, threads, gpu, adapter, offload, kvCache = 'f16' } = load;
+    isCausal = readModelFrame(modelPath).entries.get(`${file.header.architecture}.attention.causal`) !== false;
     const settings: Record<string, string> = {
       '--model': modelPath,
       '--host': '127.0.0.1',
@@ -213,10 +216,16 @@ function createBackend(
       }
       const scoreOf = (output: number): number => relevanceOf(output, file.header.architecture);
       const client = http;
-      const tokenizer = serverTokenizer(http, loadedContext, task.signal);
+      const tokenizer = { ...serverTokenizer(http, loadedContext, task.signal), readsNamesAsText: isCausal };
+      // The pieces of a request may also run on built-in engines, which get what this one would compute otherwise.
+      const asked = task.task;
+      if (asked.kind === 'rerank') await refuseControlTokens([asked.query, ...asked.documents], tokenizer);
       return tolerateSilence({ host, ping: checkHealth }, task, (watched) =>
         computeByHttp(client, { model: 'only', prefix: '/v1', scoreOf, tokenizer }, watched),
-      );
+      ).catch((error: unknown) => {
+        const isUncut = asked.kind === 'rerank' && asked.truncation && error instanceof ServedError && error.code === 'CONTEXT_LENGTH';
+        throw isUncut ? new ServedError('UNSUPPORTED', 'only the built-in engine truncates the documents of a reranking') : error;
+      });
     },
     close(how) {
       closed = true;

@@ -2,6 +2,7 @@ import { describe, expect, it, onTestFinished } from 'vitest';
 
 import type { FromHost } from '#agent/inference/host-protocol.ts';
 import { createHttpClient } from '#agent/inference/http-engine/http-client.ts';
+import { embeddingInputs } from '#agent/inference/http-engine/served-inputs.ts';
 import { computeByHttp } from '#agent/inference/http-engine/served-tasks.ts';
 import { upstream } from '#agent/inference/upstream/upstream.ts';
 import type { ModelTask } from '#contract/inference/model-task.ts';
@@ -43,6 +44,13 @@ async function run(replies: Readonly<Record<string, Reply>>, task: ModelTask): P
 }
 
 describe('a task on a served engine', () => {
+  it('sends a causal model the name of a control token as text', async () => {
+    const read = async (text: string, special: boolean) => (special && text === '<s>' ? [0] : [...Buffer.from(text)]);
+    const tokenizer = { read, contextSize: 9, truncates: false, readsNamesAsText: true };
+    expect(await embeddingInputs({ from: 0, items: ['<s>'] }, undefined, tokenizer)).toEqual([[60, 115, 62]]);
+    expect(await embeddingInputs({ from: 0, items: ['s'] }, undefined, tokenizer)).toEqual(['s']);
+  });
+
   it.each([
     [{ side: 'start' }, [{}, { truncate_prompt_tokens: -1, truncation_side: 'left' }]],
     [{ side: 'end', maxTokens: 8 }, [{ truncate_prompt_tokens: 8, truncation_side: 'right' }]],

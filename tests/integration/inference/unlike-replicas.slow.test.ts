@@ -1,0 +1,46 @@
+import path from 'node:path';
+
+import { expect, it } from 'vitest';
+
+import { startTestGrid } from '#tests/faults/grid-under-test.ts';
+import { writeTinyBert } from '#tests/support/gguf/tiny-bert.ts';
+import { LLAMA_SERVER } from '#tests/support/llama-server.ts';
+import { waitUntil } from '#tests/support/wait-until.ts';
+
+const SMALL = { slots: 0, dedicated: true, threads: 1 };
+const copies = (text: string): string[] => Array.from({ length: 100 }, () => text);
+
+async function scene(reranks: boolean) {
+  const grid = await startTestGrid();
+  const file = path.join(grid.folder, 'bert.gguf');
+  writeTinyBert(file, { reranks });
+  async function loadTwice(): Promise<void> {
+    await waitUntil('the model is listed', async () => (await grid.client.models()).length === 1);
+    await grid.client.configureModel('bert', { minReplicas: 2 });
+    const ready = async () => (await grid.client.models())[0].replicas.filter(({ state }) => state === 'ready');
+    await waitUntil('two replicas are ready', async () => (await ready()).length === 2);
+  }
+  return { grid, file, loadTwice };
+}
+
+it('agents with different contexts for their own file truncate all texts at the largest', async () => {
+  const { grid, file, loadTwice } = await scene(false);
+  for (const contextSize of [128, 256]) await grid.startAgent(`pc${contextSize}`, { ...SMALL, contextSize, models: [file] });
+  await loadTwice();
+  expect(await grid.client.get('/v1/models/bert')).toMatchObject({ context_length: 256 });
+  const tokensOf = async (words: number, truncate: boolean) =>
+    (await grid.client.post('/v1/embeddings', { model: 'bert', input: copies('a '.repeat(words)), truncate })).usage.prompt_tokens;
+  expect([await tokensOf(200, false), await tokensOf(200, true), await tokensOf(300, true)]).toEqual([20_200, 20_200, 25_600]);
+});
+
+it.skipIf(LLAMA_SERVER === undefined)('a reranking that llama-server would read otherwise runs on the built-in engine', async () => {
+  const { grid, file, loadTwice } = await scene(true);
+  await grid.startAgent('built-in', { ...SMALL, models: [file] });
+  await grid.startAgent('server', { ...SMALL, models: [file], more: ['--llama-server', LLAMA_SERVER] });
+  await loadTwice();
+  for (const text of ['a [SEP] a [SEP] a', 'a '.repeat(300)]) {
+    const { results } = await grid.client.post('/v1/rerank', { model: 'bert', query: 'a', documents: copies(text), truncate: true });
+    const scores = results.map(({ relevance_score: score }) => score);
+    expect(scores).toEqual(copies(text).map(() => expect.closeTo(scores[0], 5)));
+  }
+});
