@@ -14,6 +14,9 @@ import { taskDifferences } from './server-differences.ts';
 import { TaskPieces, type TaskWork } from './task-pieces.ts';
 import { type Tier, tierFor, waitingAs } from './tier.ts';
 
+const ENCLOSING_TOKENS = 4;
+const TEMPLATE_TOKENS = 100;
+
 /** Work on a model whose result is numbers, such as embeddings and rerank scores, with the dialect's renderers. */
 export interface Task extends TaskWork {
   readonly model: string | FoundModel;
@@ -37,17 +40,29 @@ const Undecided = z
   .partial()
   .transform((body) => ((body.truncation_side ?? body.truncation_direction)?.toLowerCase() === 'left' ? 'start' : 'end'));
 
-/** The error for a task whose pieces may have been truncated at different lengths. A server computes all values in one attempt. */
+/** At most the tokens of the task's longest input: a token has at least one byte, and a template may add some. */
+function mostTokensOf(task: Extract<ModelTask, { kind: 'embedding' | 'rerank' }>): number {
+  const inputs = task.kind === 'embedding' ? task.inputs : task.documents.map((document) => task.query + document);
+  const lengths = inputs.map((input) => (typeof input === 'string' ? Buffer.byteLength(input) : input.length));
+  return Math.max(...lengths) + (task.kind === 'embedding' ? ENCLOSING_TOKENS : TEMPLATE_TOKENS);
+}
+
+/** The error for a task whose texts may have been truncated at different lengths. A server computes all values in one attempt. */
 async function changeOfContext(
-  context: InferenceContext,
-  { by }: EndpointCall,
-  { model, hasUnidentifiedWeights }: FoundModel,
+  findNow: () => Promise<FoundModel | null>,
+  before: FoundModel,
   task: ModelTask,
+  devices: ReadonlySet<string>,
 ): Promise<GridError | undefined> {
-  if (hasUnidentifiedWeights === true || !('truncation' in task) || task.truncation === undefined) return undefined;
-  const now = await findModel(context, by, model.name).catch(() => null);
-  if (now === null || now.model.contextSize === model.contextSize) return undefined;
-  return new GridError('MODEL_FAILED', `the context of the model ${model.name} was changed during the request`, { fix: 'try again' });
+  if (before.hasUnidentifiedWeights === true || before.isContextAssumed === true) return undefined;
+  if ((task.kind !== 'embedding' && task.kind !== 'rerank') || task.truncation === undefined) return undefined;
+  const now = await findNow();
+  if (now === null) return undefined;
+  const known = smallerServersOf(before, task.truncation.maxTokens);
+  const hasJoined = smallerServersOf(now, task.truncation.maxTokens).some((device) => devices.has(device) && !known.includes(device));
+  const contexts = [before.model.contextSize, now.model.contextSize, ...(now.variants?.contextSizes ?? [])];
+  if ((!hasJoined && contexts[0] === contexts[1]) || mostTokensOf(task) <= Math.min(...contexts)) return undefined;
+  return new GridError('MODEL_FAILED', `the context of the model ${now.model.name} has changed during the request`, { fix: 'try again' });
 }
 
 /** @throws as `admitToModel` */
@@ -87,7 +102,8 @@ export async function startTask(context: InferenceContext, call: EndpointCall, a
     cancel: () => pieces.cancel(),
     over: pieces.over.then(async ({ promptTokens, device, signs, failure: own }) => {
       admitted.settle(promptTokens);
-      const failure = own ?? (await changeOfContext(context, call, found, task.task));
+      const findNow = (): Promise<FoundModel | null> => findModel(context, call.by, found.model.name).catch(() => null);
+      const failure = own ?? (await changeOfContext(findNow, found, task.task, pieces.devices));
       return {
         ...(failure === undefined ? task.render(promptTokens) : { ...task.formatError(failure), cause: failure }),
         ...(device === undefined ? {} : { device, signs }),

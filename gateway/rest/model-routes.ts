@@ -113,6 +113,7 @@ export function modelRoutes(serve: Serve, args: GatewayArgs): void {
       const split = stored !== null && isSplit(report) ? modelFit(stored, model.contextSize, settings, machines).split : undefined;
       const known = byName.get(model.name);
       const fixedName = known?.model.sha256 === model.sha256 ? known.fixedName : undefined;
+      const ofOwnFile = known?.variants && known.model.sha256 === model.sha256 && { contextSize: known.model.contextSize };
       const traits = known?.model.size === UPSTREAM_SIZE && {
         kind: known.kind,
         contextSize: known.model.contextSize,
@@ -122,7 +123,7 @@ export function modelRoutes(serve: Serve, args: GatewayArgs): void {
       const mixed = (weights.length > 1 || contextSizes.length > 1) && { differentServers: { weights: weights.length > 1, contextSizes } };
       return {
         ...modelReport(report),
-        ...traits,
+        ...(traits || ofOwnFile),
         fixedName,
         ...mixed,
         ...waitingOf(report, by),

@@ -40,7 +40,7 @@ export async function embeddingInputs(
     end: at < 0 ? [] : enclosed.slice(at + own.length),
     blank: own[0] ?? 0,
     read: async (text: string, _name: string, side?: Truncation['side']) =>
-      cutTokens(await read(text, !readsNamesAsText, false), contextSize, side),
+      cutTokens(await read(text, !readsNamesAsText, false), side === undefined ? Infinity : contextSize, side),
   };
   return Promise.all(items.map((input, index) => embeddingInput(input, `input ${from + index}`, { model, truncation: asked }))).catch(
     (error: unknown) => Promise.reject(error instanceof Failure ? new ServedError(error.code, error.message) : error),

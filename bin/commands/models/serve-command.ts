@@ -126,7 +126,8 @@ export function printServer({ name, server, differentServers, fixedName }: Model
     const what = weights
       ? 'different weights, so requests are refused'
       : `different contexts (${contextSizes.join(', ')}), and any may answer`;
-    print(`warning: the servers of ${name} have ${what}. Give different models their own names, as with --alias`);
+    const advice = weights ? '' : ', or give each the same context';
+    print(`warning: the servers of ${name} have ${what}. Give different models their own names, as with --alias${advice}`);
   }
   if (fixedName !== undefined)
     print(

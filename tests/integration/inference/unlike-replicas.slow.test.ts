@@ -28,6 +28,7 @@ it('agents with different contexts for their own file truncate all texts at the 
   for (const contextSize of [128, 256]) await grid.startAgent(`pc${contextSize}`, { ...SMALL, contextSize, models: [file] });
   await loadTwice();
   expect(await grid.client.get('/v1/models/bert')).toMatchObject({ context_length: 256 });
+  expect(await grid.client.models()).toMatchObject([{ contextSize: 256 }]);
   const tokensOf = async (words: number, truncate: boolean) =>
     (await grid.client.post('/v1/embeddings', { model: 'bert', input: copies('a '.repeat(words)), truncate })).usage.prompt_tokens;
   expect([await tokensOf(200, false), await tokensOf(200, true), await tokensOf(300, true)]).toEqual([20_200, 20_200, 25_600]);

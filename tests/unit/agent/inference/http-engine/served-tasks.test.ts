@@ -49,6 +49,9 @@ describe('a task on a served engine', () => {
     const tokenizer = { read, contextSize: 9, truncates: false, readsNamesAsText: true };
     expect(await embeddingInputs({ from: 0, items: ['<s>'] }, undefined, tokenizer)).toEqual([[60, 115, 62]]);
     expect(await embeddingInputs({ from: 0, items: ['s'] }, undefined, tokenizer)).toEqual(['s']);
+    await expect(embeddingInputs({ from: 0, items: ['<ten bytes'] }, undefined, tokenizer)).rejects.toMatchObject({
+      code: 'CONTEXT_LENGTH',
+    });
   });
 
   it.each([
