@@ -177,9 +177,9 @@ export class LineRunner {
     const after = answer.status === 200 ? await this.#find(model) : null;
     const fingerprints = new Set([before, after].flatMap((found) => (found ? fingerprintOf(found) : [])));
     const planned = Number(running.batch.metadata?.['truncated_at']);
-    const actual = before && knownContext(before);
-    // A table's texts are all truncated at one length, although its largest server may have left.
-    if (planned > 0 && actual && actual !== planned) fingerprints.add(`context ${actual}`);
+    const actual = [before, after].map((found) => found && knownContext(found)).find((size) => size && size !== planned);
+    // A table's texts are all truncated at one length, although its largest server may have left, or its context have been set.
+    if (planned > 0 && actual) fingerprints.add(`context ${actual}`);
     return await running.guard.step(async () => {
       if (running.stopped) return 0;
       if (answer.status === 200) running.models.add(model);
