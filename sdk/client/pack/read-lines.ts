@@ -144,6 +144,8 @@ function utf16Of(head: Buffer, name: string): 'utf-16le' | 'utf-16be' | null {
 
 /** Bytes that Windows-1252 does not define, or a run of four non-ASCII characters other than quotes, dashes and spaces. */
 const NOT_WESTERN = /[\x81\x8d\x8f\x90\x9d]|[\x80-\x83\x86-\x8c\xa1-\xaa\xac-\xba\xbc-\xff]{4}/;
+/** The small letters of Mac Roman and of DOS are capitals or symbols in Windows-1252, as in `MŸller` and `cafŽ`. */
+const OLDER_WESTERN = /[a-z][\x88\x8a\x8c\x8e\x9f]|[A-Za-z][\x82\x87-\x8a\x8c\x8e\x9f][a-z]/;
 
 const UTF8_SEQUENCE = /[\xc2-\xdf][\x80-\xbf]|[\xe0-\xef][\x80-\xbf]{2}|[\xf0-\xf4][\x80-\xbf]{3}/g;
 /** A letter before punctuation, as in `Fuß“`, is UTF-8 by chance. `Â`, `Ã` and `â` are not, because they start its most common characters. */
@@ -178,6 +180,9 @@ class LineDecoder {
       .toString(isPlain ? 'utf8' : 'latin1')
       .split(LINE_END)
       .slice(0, -1);
+    // Excel's "CSV (Macintosh)" has these line ends, and is Mac Roman.
+    const isOfMac = !isPlain && lines.length > 1 && block.includes('\r') && !block.includes('\r\n') && !isUtf8(block);
+    if (isOfMac) throw lineError(this.#source.name, this.line, 'starts a Macintosh text, which is not UTF-8', SAVE_AS_UTF8);
     return lines.map((line) => {
       const text = isPlain ? line : this.#decodeLine(line, endsFile);
       this.line += 1;
@@ -197,7 +202,7 @@ class LineDecoder {
       throw refuse(`is ${first.isUtf8 ? 'not ' : ''}UTF-8, unlike line ${first.line}: the file mixes encodings`);
     }
     if (first.isUtf8) return bytes.toString('utf8');
-    if (NOT_WESTERN.test(latin1)) throw refuse('is neither UTF-8 nor Windows-1252');
+    if (NOT_WESTERN.test(latin1) || OLDER_WESTERN.test(latin1)) throw refuse('is neither UTF-8 nor Windows-1252');
     if (latin1.match(UTF8_SEQUENCE)?.some((sequence) => !WORD_END.test(sequence)) === true)
       throw refuse('is UTF-8 only in part: a character is cut off, or the file mixes encodings');
     if (!isCutUtf8(latin1, this.line === 1, endsFile)) this.cut = null;

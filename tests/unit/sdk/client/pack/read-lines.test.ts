@@ -59,6 +59,11 @@ describe('the text reader', () => {
     ['line 2 of a.txt is UTF-8, unlike line 1: the file mixes encodings', latin1('\xfc\n\xc3\xbc\n')],
     ['line 2 of a.txt is neither UTF-8 nor Windows-1252', latin1('city\n\xcc\xee\xf1\xea\xe2\xe0\n')],
     ['line 1 of a.txt is neither UTF-8 nor Windows-1252', latin1('Z\x81rich\n')],
+    ...['M\x9fller', 'caf\x8e', 'B\x82ziers'].map((text): [string, Buffer] => [
+      'line 1 of a.txt is neither UTF-8 nor Windows-1252',
+      latin1(text),
+    ]),
+    ['line 1 of a.txt starts a Macintosh text, which is not UTF-8', latin1('city\rK\x9aln\rUlm\r')],
     ...['Köln, schö', 'it’s “x”', 'Łódź', 'a 😀 b 😀'].map((text): [string, Buffer] => [
       expect.stringMatching(/^line 1 of a.txt is (UTF-8 only in part|neither)/),
       Buffer.from(text).subarray(0, -1),
