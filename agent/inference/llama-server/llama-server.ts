@@ -19,7 +19,6 @@ import { projectorMemory } from '#contract/gguf/gguf-projector.ts';
 import type { ModelPurpose } from '#contract/gguf/gguf-purpose.ts';
 import { checkpointLimitsOf, CHECKPOINTS, estimateModelMemory } from '#contract/gguf/memory-estimate.ts';
 import { hasImages } from '#contract/inference/chat-image.ts';
-import { relevanceOf } from '#contract/inference/relevance.ts';
 import { textDigestOf } from '#contract/receipts/answer-receipt.ts';
 import type { Host } from '#runtime/actor/host.ts';
 import { sha256 } from '#runtime/identity/digest.ts';
@@ -28,12 +27,11 @@ import { lowerPriority } from '#runtime/os/priority.ts';
 import { createHttpClient, type HttpClient, ServedError } from '../http-engine/http-client.ts';
 import { tolerateSilence } from '../http-engine/long-silence.ts';
 import { type ServedBackend, serveEngine } from '../http-engine/served-engine.ts';
-import { refuseControlTokens } from '../http-engine/served-inputs.ts';
-import { computeByHttp } from '../http-engine/served-tasks.ts';
 import { threadShare } from '../thread-share.ts';
 import { freePort } from './free-port.ts';
 import { type LlamaTraits, prepareCompletion } from './llama-chat.ts';
 import { completeByLlama, traitsOf } from './llama-completion.ts';
+import { encodeByLlama } from './llama-encoding.ts';
 import { completeWithImages, type ImageServer } from './llama-images.ts';
 import { checkedValues, runTokenizerTask, serverTokenizer } from './llama-tokens.ts';
 import { guardServer } from './server-guard.ts';
@@ -214,18 +212,11 @@ function createBackend(
         task.values(checkedValues({ tokens: [...prompt] }));
         return 0;
       }
-      const scoreOf = (output: number): number => relevanceOf(output, file.header.architecture);
       const client = http;
       const tokenizer = { ...serverTokenizer(http, loadedContext, task.signal), readsNamesAsText: isCausal };
-      // The pieces of a request may also run on built-in engines, which get what this one would compute otherwise.
-      const asked = task.task;
-      if (asked.kind === 'rerank') await refuseControlTokens([asked.query, ...asked.documents], tokenizer);
       return tolerateSilence({ host, ping: checkHealth }, task, (watched) =>
-        computeByHttp(client, { model: 'only', prefix: '/v1', scoreOf, tokenizer }, watched),
-      ).catch((error: unknown) => {
-        const isUncut = asked.kind === 'rerank' && asked.truncation && error instanceof ServedError && error.code === 'CONTEXT_LENGTH';
-        throw isUncut ? new ServedError('UNSUPPORTED', 'only the built-in engine truncates the documents of a reranking') : error;
-      });
+        encodeByLlama(client, file.header.architecture, tokenizer, watched),
+      );
     },
     close(how) {
       closed = true;
