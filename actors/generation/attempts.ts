@@ -27,10 +27,13 @@ export class Attempts {
   readonly #generation: Generation;
   readonly #end: GenerationEnd;
   #followsHang = false;
+  /** Until the pool has no other device. */
+  #avoided: readonly string[];
 
   constructor(generation: Generation, end: GenerationEnd) {
     this.#generation = generation;
     this.#end = end;
+    this.#avoided = generation.args.avoided ?? [];
   }
 
   start(): void {
@@ -70,6 +73,10 @@ export class Attempts {
     replicaRequest.queuedIn(null);
     if (phase.name === 'generating') phase.attempt.leaving = false;
     if (phase.name !== 'waiting') return;
+    if (this.#avoided.length > 0) {
+      this.#avoided = [];
+      return this.#requestReplica();
+    }
     const { lastFailure } = history;
     error.message = hideModels(error.message, this.#generation.args.modelScopes);
     if (lastFailure === null) return this.#end.failWith(error);
@@ -178,11 +185,13 @@ export class Attempts {
 
   readonly #onSilence = (): void => this.lose({ code: 'HOST_SILENT', reason: 'the replica stopped answering', promptTokens: 0 }, 'cancel');
 
-  /** Only smaller servers have refused the request, and the pool's error names a larger one, which the caller may therefore use. */
+  /** Only smaller servers have refused the request. It asks for truncation, or the pool's error names a larger one that the caller may use. */
   #isLargerDown({ message }: GridError): boolean {
-    const { args, history } = this.#generation;
-    const { largestOn = [] } = args;
-    return !largestOn.some((device) => history.unfit.has(device)) && largestOn.some((device) => message.includes(device));
+    const { args, history, work } = this.#generation;
+    const { largestOn, deviceLimits } = args;
+    if (largestOn === undefined || largestOn.some((device) => history.unfit.has(device))) return false;
+    const truncates = 'task' in work && 'truncation' in work.task && work.task.truncation !== undefined;
+    return (truncates && deviceLimits === undefined) || largestOn.some((device) => message.includes(device));
   }
 
   #loseDevice(): void {
@@ -202,7 +211,10 @@ export class Attempts {
   #requestReplica(): void {
     const { phase, attempt, history, replicaRequest } = this.#generation;
     if (isDelivered(phase)) return;
-    const admission = replicaRequest.send([...history.excluded, ...(attempt ? [attempt.device] : [])], attempt?.leaving === 'for idle');
+    const admission = replicaRequest.send(
+      [...history.excluded, ...this.#avoided, ...(attempt ? [attempt.device] : [])],
+      attempt?.leaving === 'for idle',
+    );
     if (admission === 'accepted' || attempt !== undefined) return;
     if (admission === 'full') this.#end.fail('the model is overloaded', 'BUSY');
     else this.#end.fail('no device serves the model any more', 'UNREACHABLE');

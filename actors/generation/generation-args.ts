@@ -61,6 +61,8 @@ export interface GenerationArgs {
   readonly attemptId: () => string;
   /** Devices that must not serve the generation. */
   readonly notOn?: readonly string[];
+  /** Devices that serve it only if no other can. */
+  readonly avoided?: readonly string[];
   /** Use only replicas that are ready, and load none. */
   readonly readyOnly?: boolean;
   /** How long the work has waited before this generation. */

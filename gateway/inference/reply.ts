@@ -1,15 +1,15 @@
 import type { Lane } from '#actors/generation/generation-args.ts';
 import type { GenerationResult, GenerationSink } from '#actors/generation/generation-sink.ts';
-import type { WorkFailure } from '#actors/generation/generation-work.ts';
+import { estimateTokenCount, type WorkFailure } from '#actors/generation/generation-work.ts';
 import type { GenerationRef } from '#actors/generation/generation.protocol.ts';
 import { knownContext } from '#actors/model-pool/found-models.ts';
 import type { FoundModel } from '#actors/model-pool/model-pool.protocol.ts';
-import { largestServersOf } from '#actors/model-pool/server-variants.ts';
+import { largestServersOf, smallerServersOf } from '#actors/model-pool/server-variants.ts';
 import type { Principal } from '#actors/tenant/tenant.protocol.ts';
 import type { DraftCounts } from '#contract/inference/drafts.ts';
 import type { ServerSigns } from '#contract/inference/generation-end.ts';
 import type { GenerationRequest, TokenLogprob } from '#contract/inference/generation.ts';
-import { positionSeed } from '#contract/inference/sampling.ts';
+import { NO_TOKEN_LIMIT, positionSeed } from '#contract/inference/sampling.ts';
 import { withRevisionMarks } from '#contract/receipts/revision-marks.ts';
 
 import type { GatewayArgs } from '../context.ts';
@@ -17,6 +17,12 @@ import { ModelRefused, requestCancelled } from './errors.ts';
 import { ReasoningTokens } from './reasoning-tokens.ts';
 import { hasSchemas, replyViolation } from './schema-check.ts';
 import { computedAs, type Tier, waitingAs } from './tier.ts';
+
+/** A character may be a whole token. */
+const ESTIMATE_MARGIN = 4;
+const TEMPLATE_TOKENS = 100;
+/** Without a bound, servers with a smaller context would get no request that lacks `max_tokens`. */
+const UNLIMITED_REPLY_TOKENS = 8_192;
 
 /** Tokens of a whole reply, all its choices together. A prompt that several choices share counts once. */
 export interface ReplyUsage {
@@ -200,6 +206,7 @@ export function startReply({ generate }: Pick<GatewayArgs, 'generate'>, options:
       pool: found.pool,
       contextSize: found.model.contextSize,
       largestOn: largestServersOf(found),
+      avoided: tooSmallFor(found, request),
       work: { request: index === 0 ? request : { ...request, sampling: { ...request.sampling, seed } } },
       usage: { tenant: by.tenant, apiKey: by.keyId },
       pools: by.pools,
@@ -226,6 +233,14 @@ export function startReply({ generate }: Pick<GatewayArgs, 'generate'>, options:
   start(first, by.deviceLimits, keepsToOne ? afterFirstOutput(reply.sinkOf(first), startOthers) : undefined);
   if (!keepsToOne) startOthers();
   return reply;
+}
+
+/** The devices whose context may end the reply before the model's would. */
+function tooSmallFor(found: FoundModel, request: GenerationRequest): string[] {
+  if (largestServersOf(found) === undefined) return [];
+  const { messages, prompt, toolUse, sampling } = request;
+  const reply = sampling.maxTokens === NO_TOKEN_LIMIT ? UNLIMITED_REPLY_TOKENS : sampling.maxTokens;
+  return smallerServersOf(found, ESTIMATE_MARGIN * estimateTokenCount([messages, prompt, toolUse]) + TEMPLATE_TOKENS + reply);
 }
 
 /** Calls `then` once, with the generation's device, when it has its first output or has ended. */
