@@ -13,6 +13,7 @@ import { forkHost, ONLY_CPU, SERIAL_POOL } from './llama-cpp/forked-host.ts';
 import { type CheckedFile, fileIdentity, inspectModelFile, inspectUnchanged } from './model-file.ts';
 import type { Offload } from './offload.ts';
 import { type GenerationSink, RunningGenerations } from './running-generations.ts';
+import { truncatesOtherwise } from './task-context.ts';
 
 /**
  * Manages one model on this machine, which runs in a separate process.
@@ -173,8 +174,13 @@ export function createInferenceHost(options: InferenceHostOptions): InferenceHos
   }
 
   function begin(generation: string, sink: GenerationSink, first: number, message: ToHost): GenerationHandle {
+    if (message.type === 'compute' && truncatesOtherwise(message.task, options.contextSize))
+      return notReady(sink, 'its context has changed during the request');
     if (client?.phase === 'ready' && !running.has(generation)) return client.begin(generation, sink, first, message);
-    const reason = running.has(generation) ? `generation ${generation} is already running` : `the model ${name} is not loaded here`;
+    return notReady(sink, running.has(generation) ? `generation ${generation} is already running` : `the model ${name} is not loaded here`);
+  }
+
+  function notReady(sink: GenerationSink, reason: string): GenerationHandle {
     const outcome = { outcome: 'failed', code: 'NOT_READY', reason, promptTokens: 0, completionTokens: 0, retryable: true } as const;
     host.scheduler.microtask(() => sink.ended(outcome)); // never before the caller has its handle
     return { cancel() {}, credit() {} };

@@ -36,6 +36,8 @@ export const Truncation = z.strictObject({
   maxTokens: Count.min(1).optional(),
   maxQueryTokens: Count.min(1).optional(),
   maxDocumentTokens: Count.min(1).optional(),
+  /** The model's context when the request began. A replica with another must not truncate. */
+  context: Count.optional(),
 });
 export type Truncation = z.infer<typeof Truncation>;
 

@@ -60,8 +60,6 @@ function pieceOf(task: ModelTask, from: number, to: number): ModelTask {
  * ends all pieces.
  */
 export class TaskPieces {
-  /** All that have worked on the task. */
-  readonly devices = new Set<string>();
   readonly #args: Pick<GatewayArgs, 'generate' | 'randomId' | 'host'>;
   readonly #found: FoundModel;
   readonly #work: TaskWork;
@@ -121,7 +119,6 @@ export class TaskPieces {
           const restarts = this.#shared.restartsValues === true;
           if (restarts) piece.values.length = 0;
           if (restarts || this.#end.device === undefined) this.#end.device = device;
-          this.devices.add(device);
           this.#work.started?.();
           if (startedAt === undefined && rest > 0 && this.#end.failure === undefined) this.#start(to);
           startedAt = host.clock.now();

@@ -4,18 +4,15 @@ import type { FoundModel } from '#actors/model-pool/model-pool.protocol.ts';
 import { largestServersOf, smallerServersOf } from '#actors/model-pool/server-variants.ts';
 import type { GenerationRequest } from '#contract/inference/generation.ts';
 import type { ModelTask } from '#contract/inference/model-task.ts';
-import { GridError } from '#runtime/errors.ts';
+import { UPSTREAM_SIZE } from '#contract/inference/models.ts';
 
 import type { HttpReply } from './dialect.ts';
 import type { Whole } from './http-reply.ts';
 import { ignoredHeader } from './ignored-header.ts';
-import { admitToModel, checkServerKind, type EndpointCall, findModel, type InferenceContext, requireModel } from './intake.ts';
+import { admitToModel, checkServerKind, type EndpointCall, type InferenceContext, requireModel } from './intake.ts';
 import { taskDifferences } from './server-differences.ts';
 import { TaskPieces, type TaskWork } from './task-pieces.ts';
 import { type Tier, tierFor, waitingAs } from './tier.ts';
-
-const ENCLOSING_TOKENS = 4;
-const TEMPLATE_TOKENS = 100;
 
 /** Work on a model whose result is numbers, such as embeddings and rerank scores, with the dialect's renderers. */
 export interface Task extends TaskWork {
@@ -40,29 +37,10 @@ const Undecided = z
   .partial()
   .transform((body) => ((body.truncation_side ?? body.truncation_direction)?.toLowerCase() === 'left' ? 'start' : 'end'));
 
-/** At most the tokens of the task's longest input: a token has at least one byte, and a template may add some. */
-function mostTokensOf(task: Extract<ModelTask, { kind: 'embedding' | 'rerank' }>): number {
-  const inputs = task.kind === 'embedding' ? task.inputs : task.documents.map((document) => task.query + document);
-  const lengths = inputs.map((input) => (typeof input === 'string' ? Buffer.byteLength(input) : input.length));
-  return Math.max(...lengths) + (task.kind === 'embedding' ? ENCLOSING_TOKENS : TEMPLATE_TOKENS);
-}
-
-/** The error for a task whose texts may have been truncated at different lengths. A server computes all values in one attempt. */
-async function changeOfContext(
-  findNow: () => Promise<FoundModel | null>,
-  before: FoundModel,
-  task: ModelTask,
-  devices: ReadonlySet<string>,
-): Promise<GridError | undefined> {
-  if (before.hasUnidentifiedWeights === true || before.isContextAssumed === true) return undefined;
-  if ((task.kind !== 'embedding' && task.kind !== 'rerank') || task.truncation === undefined) return undefined;
-  const now = await findNow();
-  if (now === null) return undefined;
-  const known = smallerServersOf(before, task.truncation.maxTokens);
-  const hasJoined = smallerServersOf(now, task.truncation.maxTokens).some((device) => devices.has(device) && !known.includes(device));
-  const contexts = [before.model.contextSize, now.model.contextSize, ...(now.variants?.contextSizes ?? [])];
-  if ((!hasJoined && contexts[0] === contexts[1]) || mostTokensOf(task) <= Math.min(...contexts)) return undefined;
-  return new GridError('MODEL_FAILED', `the context of the model ${now.model.name} has changed during the request`, { fix: 'try again' });
+/** Each piece carries the context, because the replicas and the model's settings may change during a request. */
+function withContext(task: ModelTask, { model }: FoundModel): ModelTask {
+  if (model.size === UPSTREAM_SIZE || !('truncation' in task) || task.truncation === undefined) return task;
+  return { ...task, truncation: { ...task.truncation, context: model.contextSize } };
 }
 
 /** @throws as `admitToModel` */
@@ -82,7 +60,8 @@ export async function startTask(context: InferenceContext, call: EndpointCall, a
   const headers = { ...admitted.headers, ...ignoredHeader(ignored) };
   const { maxTokens, maxQueryTokens, maxDocumentTokens } = ('truncation' in task.task && task.task.truncation) || {};
   const smaller = smallerServersOf(found, maxTokens);
-  const pieces = new TaskPieces(context.args, found, task, {
+  const work = { ...task, task: withContext(task.task, found) };
+  const pieces = new TaskPieces(context.args, found, work, {
     model: found.model.name,
     modelFile: found.model.sha256,
     pool: found.pool,
@@ -100,10 +79,8 @@ export async function startTask(context: InferenceContext, call: EndpointCall, a
   return {
     headers,
     cancel: () => pieces.cancel(),
-    over: pieces.over.then(async ({ promptTokens, device, signs, failure: own }) => {
+    over: pieces.over.then(({ promptTokens, device, signs, failure }) => {
       admitted.settle(promptTokens);
-      const findNow = (): Promise<FoundModel | null> => findModel(context, call.by, found.model.name).catch(() => null);
-      const failure = own ?? (await changeOfContext(findNow, found, task.task, pieces.devices));
       return {
         ...(failure === undefined ? task.render(promptTokens) : { ...task.formatError(failure), cause: failure }),
         ...(device === undefined ? {} : { device, signs }),
