@@ -193,7 +193,7 @@ describe('Ollama’s API', () => {
 
   it('computes embeddings', async () => {
     expect((await post('/api/embed', { input: ['a', 'b'], dimensions: 2 })).body.embeddings.flat()).toEqual([1, 0, 1, 0]);
-    expect(lastAsked().task.truncation).toEqual({ side: 'end' });
+    expect(lastAsked().task.truncation).toEqual({ side: 'end', context: 400 });
     expect((await post('/api/embed', { input: 'a' })).body.embeddings).toEqual([[...Float32Array.of(Math.SQRT1_2, 0, Math.SQRT1_2)]]);
     expect((await post('/api/embed', { input: [] })).body).toEqual({ model: MODEL, embeddings: [] });
     expect((await post('/api/embeddings', { prompt: 'a' })).body).toEqual({ embedding: [0.5, 0, 0.5] });
@@ -207,7 +207,7 @@ describe('Ollama’s API', () => {
     ['text', { side: 'end' }],
   ])('truncates the inputs of embeddings with the options %j as %j', async (options, truncation) => {
     expect((await post('/api/embed', { input: 'a', options })).status).toBe(200);
-    expect(lastAsked().task.truncation).toEqual(truncation);
+    expect(lastAsked().task.truncation).toEqual({ ...truncation, context: 400 });
   });
 
   it('sends num_ctx to no upstream, and reports it as ignored', async () => {
