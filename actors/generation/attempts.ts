@@ -71,12 +71,12 @@ export class Attempts {
   denied(error: GridError): void {
     const { phase, history, replicaRequest, limits, deadline, context } = this.#generation;
     replicaRequest.queuedIn(null);
-    if (phase.name === 'generating') phase.attempt.leaving = false;
-    if (phase.name !== 'waiting') return;
     if (this.#avoided.length > 0) {
       this.#avoided = [];
-      return this.#requestReplica();
+      if (phase.name === 'waiting' || (phase.name === 'generating' && phase.attempt.leaving !== false)) return this.#requestReplica();
     }
+    if (phase.name === 'generating') phase.attempt.leaving = false;
+    if (phase.name !== 'waiting') return;
     const { lastFailure } = history;
     error.message = hideModels(error.message, this.#generation.args.modelScopes);
     if (lastFailure === null) return this.#end.failWith(error);
@@ -214,6 +214,7 @@ export class Attempts {
     const admission = replicaRequest.send(
       [...history.excluded, ...this.#avoided, ...(attempt ? [attempt.device] : [])],
       attempt?.leaving === 'for idle',
+      this.#avoided.length > 0,
     );
     if (admission === 'accepted' || attempt !== undefined) return;
     if (admission === 'full') this.#end.fail('the model is overloaded', 'BUSY');

@@ -43,11 +43,11 @@ export class ReplicaRequest {
   }
 
   /** Queues the request, unless it is queued already. `isForIdle` excludes machines that their users need. */
-  send(exclude: string[], isForIdle: boolean): ReturnType<ModelPoolRef['acquire']> {
+  send(exclude: string[], isForIdle: boolean, isTentative: boolean): ReturnType<ModelPoolRef['acquire']> {
     if (this.#queued !== null && this.#isForIdle === isForIdle) return 'accepted';
     this.withdraw();
     this.#isForIdle = isForIdle;
-    const admission = this.#pool.acquire({ ...this.#request, exclude, notAvoided: isForIdle });
+    const admission = this.#pool.acquire({ ...this.#request, exclude, notAvoided: isForIdle, ...(isTentative && { isTentative }) });
     if (admission === 'accepted') this.queuedIn(this.#pool);
     return admission;
   }

@@ -202,7 +202,16 @@ export class ModelCatalog {
     entry.stored = null;
     this.configured({ name, settings: DEFAULT_SETTINGS });
     // A device that offers its own copy of the file keeps the model available. Otherwise only running completions go on.
-    if (entry.server !== undefined || !this.#isStoredOrOffered(entry)) this.#close(name);
+    if (entry.server !== undefined || !this.#isStoredOrOffered(entry)) return this.#close(name);
+    if (!this.#isOfferedWithOtherContext(entry.model)) return;
+    this.#close(name);
+    this.#offerAgain(name);
+  }
+
+  #isOfferedWithOtherContext(model: ModelRow): boolean {
+    return this.#offers
+      .values()
+      .some(({ models }) => models.some((one) => isServedBy(one, model) && one.contextSize !== model.contextSize));
   }
 
   /** Makes the stored models, the settings and the servers equal to these rows. */
@@ -273,7 +282,9 @@ export class ModelCatalog {
     const { name, sha256 } = wanted;
     const first = this.#pools.get(name);
     // Devices reload it when its context size, sequences, cache type or projector change.
-    const isChanged = needsReload || ((stored?.contextSize ?? null) !== null && first?.model.contextSize !== wanted.contextSize);
+    const replacesOwn = stored !== null && first?.stored === null && this.#isOfferedWithOtherContext(wanted);
+    const isChanged =
+      needsReload || replacesOwn || ((stored?.contextSize ?? null) !== null && first?.model.contextSize !== wanted.contextSize);
     const hasOtherProjector = stored !== null && first?.stored?.projector?.sha256 !== stored.projector?.sha256;
     if (first?.model.sha256 === sha256 && !isChanged && !hasOtherProjector) return first;
     const second = hashedName(name, sha256);

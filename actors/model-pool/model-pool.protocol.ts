@@ -152,6 +152,8 @@ export interface Acquirer {
   readonly readyOnly?: boolean;
   /** Exclude avoided devices, because the generation is trying to leave one. */
   readonly notAvoided?: boolean;
+  /** It has a second choice, so it waits for no paused or busy machine. */
+  readonly isTentative?: boolean;
   /** The acquirer's request has images. */
   readonly images?: boolean;
   /** Below 0, all other requests go first. Above 0, it goes before the other requests of its key. Default 0. */

@@ -155,8 +155,8 @@ export class RequestScheduler {
     const load = readyOnly ? 'nowhere' : this.#loadFor(request, exclude);
     if (load === 'loading' || load === 'later') return 'waits';
     const isLocal = typeof load === 'string';
-    const waitReason =
-      isLocal && !readyOnly && request.isProbe !== true ? this.#waits.waitReasonOf(request, exclude, load === 'held') : null;
+    const mayWait = isLocal && !readyOnly && request.isProbe !== true && request.isTentative !== true;
+    const waitReason = mayWait ? this.#waits.waitReasonOf(request, exclude, load === 'held') : null;
     // No other pool is left to ask.
     if (waitReason !== null && elsewhere.length === 0) {
       if (waitReason === 'memory') this.#waits.claimMemory(request, exclude);

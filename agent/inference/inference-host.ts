@@ -175,15 +175,10 @@ export function createInferenceHost(options: InferenceHostOptions): InferenceHos
 
   function begin(generation: string, sink: GenerationSink, first: number, message: ToHost): GenerationHandle {
     if (message.type === 'compute' && truncatesOtherwise(message.task, options.contextSize))
-      return notReady(sink, 'its context has changed during the request');
+      return notReady(host, sink, 'its context has changed during the request');
     if (client?.phase === 'ready' && !running.has(generation)) return client.begin(generation, sink, first, message);
-    return notReady(sink, running.has(generation) ? `generation ${generation} is already running` : `the model ${name} is not loaded here`);
-  }
-
-  function notReady(sink: GenerationSink, reason: string): GenerationHandle {
-    const outcome = { outcome: 'failed', code: 'NOT_READY', reason, promptTokens: 0, completionTokens: 0, retryable: true } as const;
-    host.scheduler.microtask(() => sink.ended(outcome)); // never before the caller has its handle
-    return { cancel() {}, credit() {} };
+    const reason = running.has(generation) ? `generation ${generation} is already running` : `the model ${name} is not loaded here`;
+    return notReady(host, sink, reason);
   }
 
   return {
@@ -225,6 +220,12 @@ export function createInferenceHost(options: InferenceHostOptions): InferenceHos
     compute: ({ generation, ...terms }, sink) => begin(generation, sink, 0, { type: 'compute', id: generation, ...terms }),
     unload,
   };
+}
+
+function notReady(host: InferenceHostOptions['host'], sink: GenerationSink, reason: string): GenerationHandle {
+  const outcome = { outcome: 'failed', code: 'NOT_READY', reason, promptTokens: 0, completionTokens: 0, retryable: true } as const;
+  host.scheduler.microtask(() => sink.ended(outcome)); // never before the caller has its handle
+  return { cancel() {}, credit() {} };
 }
 
 /** Returns a function that checks the hashes of the model's files, and returns their current identities. */

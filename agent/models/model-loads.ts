@@ -63,7 +63,9 @@ export class ModelLoads {
     const hasProjector = ({ projector }: ModelOffer): boolean => file === undefined || projector?.sha256 === file.projector?.sha256;
     const same = [...this.#offered, ...(this.#parts.upstreams?.all ?? [])].filter((o) => identityOf(o) === sha256);
     const isCurrent = (offer: ModelOffer): boolean => ('engine' in offer ? same[0] === offer : hasProjector(offer));
-    if (known !== undefined && !(served.isAsOrdered(known, order) && isCurrent(known.offer))) {
+    // The grid may have stored the file before, with its own context.
+    const hasContext = file !== undefined || same[0] === undefined || 'engine' in same[0] || same[0].contextSize === known?.use.contextSize;
+    if (known !== undefined && !(served.isAsOrdered(known, order) && isCurrent(known.offer) && hasContext)) {
       // The grid has given the name to another model, or the model has other settings, another projector or another server.
       served.remove(model);
       const next: PendingLoad = { hashes: hashesOf(known.offer), wanted: order };

@@ -181,7 +181,7 @@ class LineDecoder {
       .split(LINE_END)
       .slice(0, -1);
     // Excel's "CSV (Macintosh)" has these line ends, and is Mac Roman.
-    const isOfMac = !isPlain && lines.length > 1 && block.includes('\r') && !block.includes('\r\n') && !isUtf8(block);
+    const isOfMac = !isPlain && lines.length > 1 && block.includes('\r') && !block.subarray(0, -1).includes(LF) && !isUtf8(block);
     if (isOfMac) throw lineError(this.#source.name, this.line, 'starts a Macintosh text, which is not UTF-8', SAVE_AS_UTF8);
     return lines.map((line) => {
       const text = isPlain ? line : this.#decodeLine(line, endsFile);
