@@ -33,7 +33,7 @@ from corpgrid._detached import Collection
 from corpgrid._options import Options
 from corpgrid._worker.output import LIVE_BYTES
 
-pytestmark = [pytest.mark.timeout(120), pytest.mark.filterwarnings("error::UserWarning")]
+pytestmark = [pytest.mark.slow, pytest.mark.timeout(120), pytest.mark.filterwarnings("error::UserWarning")]
 
 
 @pytest.fixture(autouse=True)
@@ -83,7 +83,6 @@ SEARCHES: dict[str, Callable[[], object]] = {
 }
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("name", SEARCHES)
 def test_a_call_that_misses_a_file_runs_again_with_the_project(name: str) -> None:
     write({"data/sent.csv": "", "data/other[1].csv": "1"})
@@ -121,7 +120,6 @@ def test_a_miss_that_cannot_be_repaired_raises_with_the_fix() -> None:
     assert 'files=["plain.txt"]' in run(read_or_default, "plain.txt", job={"network": {"allow": ["example.com"]}}).fix
 
 
-@pytest.mark.slow
 def test_a_miss_does_not_start_the_state_of_a_single_worker_again(monkeypatch: pytest.MonkeyPatch) -> None:
     def count(name: str, how: str = "") -> tuple[int, str]:
         vars(sys)["count"] = vars(sys).get("count", 0) + 1
@@ -157,7 +155,6 @@ def test_no_call_keeps_a_value_that_was_computed_without_a_file() -> None:
         assert list(executor.map(lambda _: cached(), range(20))) == ["5"] * 20
 
 
-@pytest.mark.slow
 def test_a_second_run_replaces_its_outputs_but_no_edited_file_and_none_of_the_user() -> None:
     for text in ("first", "second"):
         assert run(write, {"out/a": text}) is None
@@ -172,7 +169,6 @@ def test_a_second_run_replaces_its_outputs_but_no_edited_file_and_none_of_the_us
     assert (Path("out/a").read_text(), Path("mine").read_text()) == ("third", "same")
 
 
-@pytest.mark.slow
 def test_a_later_call_reads_and_extends_the_output_of_an_earlier_one() -> None:
     with corpgrid.Executor(1) as executor:
         for _ in range(2):
@@ -196,7 +192,6 @@ def test_concurrent_calls_cannot_overwrite_each_others_file() -> None:
     assert "also written by another call" in str(second.exception())
 
 
-@pytest.mark.slow
 def test_caches_stay_on_the_worker() -> None:
     square = joblib.Memory("cache", verbose=0).cache(lambda number: number**2)
     assert square(2) == 4
@@ -206,7 +201,6 @@ def test_caches_stay_on_the_worker() -> None:
     assert sorted(Path().rglob("*")) == before
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("name", [".cache/a", ".results_cache/a", "out/.history", "out/a.pyc", "out/.gitignore"])
 def test_a_file_with_a_name_like_that_of_a_cache_is_not_dropped(name: str, monkeypatch: pytest.MonkeyPatch) -> None:
     assert "not trusted" in str(run(write, {name: "*"}))
@@ -215,7 +209,6 @@ def test_a_file_with_a_name_like_that_of_a_cache_is_not_dropped(name: str, monke
     assert Path(name).read_text() == "*"
 
 
-@pytest.mark.slow
 def test_a_change_that_cannot_arrive_raises_unless_outputs_leaves_it_out() -> None:
     write({"a": ""})
     assert "was deleted, but is a file of yours" in str(run(os.remove, "a", files="a"))
@@ -248,7 +241,6 @@ def test_what_a_subprocess_prints_beyond_the_size_of_the_log_arrives(capfd: pyte
     assert logged + held == "".join(f"{number + 1}\n" for number in range(300_000))
 
 
-@pytest.mark.slow
 def test_empty_folders_modes_and_times_arrive() -> None:
     assert (
         run(os.system, "mkdir -p a/empty .hidden; cd a; touch tool text key; chmod 750 . tool; chmod 600 key; touch -t 200101010000 text")
@@ -267,7 +259,6 @@ def test_empty_folders_modes_and_times_arrive() -> None:
     assert "written by everyone" in str(run(os.system, "touch open; chmod 666 open"))
 
 
-@pytest.mark.slow
 def test_links_arrive_as_links_also_in_a_second_run() -> None:
     write({"sent": "mine"})
     for name in ("one", "two"):
@@ -278,7 +269,6 @@ def test_links_arrive_as_links_also_in_a_second_run() -> None:
     assert Path("sent").read_text() == "mine"
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("target", [".", "..", "/etc/passwd", "private", "private/a", "nowhere", "out/../private"])
 def test_an_untrusted_device_links_only_to_what_it_has_had(target: str) -> None:
     write({"private/a": ""})
@@ -286,7 +276,6 @@ def test_an_untrusted_device_links_only_to_what_it_has_had(target: str) -> None:
     assert os.listdir() == ["private"]
 
 
-@pytest.mark.slow
 def test_a_change_of_an_unsent_path_is_not_lost(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.syspath_prepend(Path.cwd())
     write({"old": "", "full/a": "", "full/.hidden": "", "plugins/one.py": "NAME = 1"})
@@ -300,7 +289,6 @@ def test_a_change_of_an_unsent_path_is_not_lost(monkeypatch: pytest.MonkeyPatch)
     assert "hidden" in str(run(write, {"new/.gitignore": "*.o"}))
 
 
-@pytest.mark.slow
 def test_what_a_thread_or_an_open_file_writes_arrives() -> None:
     assert run(lambda: threading.Timer(0.05, write, [{"late": "1"}]).start()) is None
     with corpgrid.Executor(1, initializer=lambda: setattr(sys, "kept", open("log", "w"))) as executor:
@@ -315,7 +303,6 @@ def test_an_output_does_not_detach_a_file_that_the_program_has_open() -> None:
     assert Path("log").read_text() == "new\nlast\n"
 
 
-@pytest.mark.slow
 def test_files_outside_the_project_that_the_program_names_raise(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     (tmp_path / "sandbox").mkdir()
     write({"home/.rc": "", "project/a": ""})
@@ -328,7 +315,6 @@ def test_files_outside_the_project_that_the_program_names_raise(tmp_path: Path, 
     assert "temporary file" in str(run(tempfile.mkstemp, env=env))
 
 
-@pytest.mark.slow
 def test_the_working_directory_is_that_of_the_first_call() -> None:
     write({"a": "outer", "data/a": "inner"})
     with corpgrid.Executor(1) as executor:
@@ -358,14 +344,12 @@ def test_pickles_are_not_collected_from_a_job_for_all_devices() -> None:
         Collection(connection, Options(pickle_results=True), "n", Mock())
 
 
-@pytest.mark.slow
 def test_what_a_thread_pool_or_a_dropped_subprocess_writes_later_arrives() -> None:
     assert run(lambda: bool(ThreadPoolExecutor().submit(lambda: time.sleep(0.05) or write({"task": "1"})))) is True
     assert run(lambda: bool(subprocess.Popen("sleep 0.05; echo 2 > process", shell=True))) is True
     assert [Path("task").read_text(), Path("process").read_text()] == ["1", "2\n"]
 
 
-@pytest.mark.slow
 @pytest.mark.skipif(sys.platform != "linux", reason="only Linux shows the processes of a call")
 def test_what_a_background_or_a_kept_process_writes_later_arrives() -> None:
     def keep(line: str, **options: Any) -> None:
@@ -382,7 +366,6 @@ def late(name: str) -> None:
     write({name: ""})
 
 
-@pytest.mark.slow
 def test_what_a_pool_a_callback_or_the_thread_of_a_failed_call_writes_later_arrives() -> None:
     def start() -> None:
         vars(sys)["pools"] = ProcessPoolExecutor(1, multiprocessing.get_context("spawn")), multiprocessing.pool.ThreadPool(1)
@@ -406,7 +389,6 @@ LEFT: dict[str, Callable[[], object]] = {
 }
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("name", LEFT)
 def test_work_that_may_write_after_the_last_call_raises_unless_it_is_allowed(name: str) -> None:
     def shorten() -> None:
@@ -417,7 +399,6 @@ def test_work_that_may_write_after_the_last_call_raises_unless_it_is_allowed(nam
     assert not isinstance(run(LEFT[name], background=True), Exception)
 
 
-@pytest.mark.slow
 def test_the_helpers_of_libraries_and_a_removed_exit_handler_are_no_work() -> None:
     def work() -> object:
         logging.handlers.QueueListener(queue.Queue()).start()
@@ -428,7 +409,6 @@ def test_the_helpers_of_libraries_and_a_removed_exit_handler_are_no_work() -> No
     assert run(work) == [1, 2]
 
 
-@pytest.mark.slow
 @pytest.mark.skipif(sys.platform != "linux", reason="only Linux shows the processes of a call")
 def test_the_file_of_an_allowed_server_arrives_with_each_call() -> None:
     def start() -> None:
@@ -445,7 +425,6 @@ def test_the_file_of_an_allowed_server_arrives_with_each_call() -> None:
     assert Path("log").read_text() == "1\n2\n"
 
 
-@pytest.mark.slow
 def test_a_stand_in_never_takes_the_place_of_its_file() -> None:
     write({"data/.settings": "text"})
     with corpgrid.Executor(1, files="data", outputs="moved") as executor:
@@ -453,13 +432,11 @@ def test_a_stand_in_never_takes_the_place_of_its_file() -> None:
     assert not Path("moved").exists()
 
 
-@pytest.mark.slow
 def test_a_cache_that_the_result_names_is_an_output() -> None:
     assert run(lambda: write({"node_modules/a": "", "node_modules/b": ""}) or Path("node_modules/a")).exists()
     assert not Path("node_modules/b").exists()
 
 
-@pytest.mark.slow
 def test_a_listing_has_the_names_of_what_is_not_sent() -> None:
     def listed() -> object:
         walked = sorted((folder, sorted(folders), sorted(files)) for folder, folders, files in os.walk("."))
@@ -472,7 +449,6 @@ def test_a_listing_has_the_names_of_what_is_not_sent() -> None:
     assert sorted(run(os.listdir, "data", files="data", job={"network": {"allow": ["example.com"]}})) == ["node_modules", "server.key"]
 
 
-@pytest.mark.slow
 def test_a_subprocess_cannot_make_a_folder_that_exists() -> None:
     write({"full/a": "", "make.sh": "mkdir $1 full"})
     for job in ({}, {"network": {"allow": ["example.com"]}}):
@@ -480,7 +456,6 @@ def test_a_subprocess_cannot_make_a_folder_that_exists() -> None:
             assert list(executor.map(lambda option: subprocess.call(["sh", "make.sh", option]), ["", "-p"])) == [1, 0]
 
 
-@pytest.mark.slow
 def test_a_new_mode_of_an_existing_folder_is_not_lost() -> None:
     write({"full/a": ""})
     os.chmod("full", 0o755)
@@ -491,14 +466,12 @@ def test_a_new_mode_of_an_existing_folder_is_not_lost() -> None:
     assert run(os.chmod, "full", 0o700) is None
 
 
-@pytest.mark.slow
 def test_a_binary_file_with_a_path_of_the_worker_raises() -> None:
     write({"a": ""})
     assert "relative paths" in run(lambda: Path("b").write_bytes(pickle.dumps(os.path.abspath("a"))), files="a").fix
     assert not Path("b").exists()
 
 
-@pytest.mark.slow
 def test_a_result_does_not_name_a_cache_of_the_workers_home(tmp_path_factory: pytest.TempPathFactory) -> None:
     def fetch(result_of: Callable[[Path], object]) -> object:
         if not (file := Path.home() / ".cache/app/a").exists():
@@ -521,7 +494,6 @@ USES: dict[str, Callable[[], object]] = {
 }
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("name", USES)
 def test_a_system_call_that_needs_an_unsent_file_runs_again(name: str) -> None:
     write({"a": "text"})
@@ -529,7 +501,6 @@ def test_a_system_call_that_needs_an_unsent_file_runs_again(name: str) -> None:
     assert {path.read_text() for path in Path().iterdir()} == {"text"}
 
 
-@pytest.mark.slow
 def test_a_call_finds_what_calls_have_returned_into_a_hidden_folder(monkeypatch: pytest.MonkeyPatch) -> None:
     def cached(name: str, text: str) -> str:
         if not os.path.exists(name):

@@ -9,6 +9,7 @@ from pathlib import Path
 import pytest
 from state_programs import differences
 
+pytestmark = pytest.mark.slow
 START = """
 import functools, os, pathlib, random, sys, warnings, corpgrid
 def grid(workers=1, **options):
@@ -29,7 +30,6 @@ def run(folder: Path, script: str, own: str = "", *arguments: str, start: str = 
     return subprocess.check_output([sys.executable, "main.py", *arguments], cwd=folder, env=env, text=True).splitlines()
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(("count", "is_guarded"), [(100, True), (60, False)])
 def test_generated_programs_equal_the_pools(tmp_path: Path, count: int, is_guarded: bool) -> None:
     assert "\n\n".join(differences(tmp_path, "local", 1, count, is_guarded)[:5]) == ""
@@ -136,7 +136,6 @@ def test_typed_classes_sentinels_and_shared_objects_with_a_hash_arrive_whole(tmp
     assert run(tmp_path, script) == ["(True, 1, True)", "None [1]"]
 
 
-@pytest.mark.slow
 def test_each_submit_has_the_changes_of_an_imported_array_and_of_a_plain_function(tmp_path: Path) -> None:
     script = """
         from own import weights
@@ -237,7 +236,6 @@ def test_each_call_gets_its_future_as_it_was_submitted(tmp_path: Path) -> None:
     assert run(tmp_path, script) == ["[10, 20, ([1], [1], 0)]"]
 
 
-@pytest.mark.slow
 def test_a_changed_global_reaches_the_initializers_objects_cached_arguments_and_queries(tmp_path: Path) -> None:
     script = """
         import dataclasses, pandas
@@ -325,7 +323,6 @@ def test_functions_that_the_initializer_stores_see_changed_globals(tmp_path: Pat
     assert run(tmp_path, script) == ["(1, 2)", "(3, 4)"]
 
 
-@pytest.mark.slow
 def test_a_write_that_cannot_arrive_raises(tmp_path: Path) -> None:
     script = """
         import dask.array as da, multiprocessing, numpy as np
@@ -531,7 +528,6 @@ def test_a_script_that_submits_above_its_guard_travels_by_value(tmp_path: Path) 
     assert run(tmp_path, script) == ["1", "2"]
 
 
-@pytest.mark.slow
 def test_an_unguarded_script_brings_the_settings_of_common_libraries(tmp_path: Path) -> None:
     script = """
         import decimal, pandas, sklearn
@@ -638,7 +634,6 @@ def test_a_caught_refusal_still_raises_and_other_variables_and_flags_travel(tmp_
     assert run(tmp_path, script, "", "dQw4w9WgXcQ_1080p.mp4") == ["NOT_SENT NOT_SENT", "small 3 1 dQw4w9WgXcQ_1080p.mp4"]
 
 
-@pytest.mark.slow
 def test_a_single_worker_is_replaced_for_a_miss_only_after_a_change_of_the_program(tmp_path: Path) -> None:
     (tmp_path / "a.txt").write_text("text")
     script = """
@@ -656,7 +651,6 @@ def test_a_single_worker_is_replaced_for_a_miss_only_after_a_change_of_the_progr
     assert run(tmp_path, script) == ["(2, True)", "Import the modules that calls need before the first call"]
 
 
-@pytest.mark.slow
 def test_ordinary_helpers_and_a_log_of_the_top_neither_raise_nor_replace_a_single_worker(tmp_path: Path) -> None:
     script = """
         import atexit, concurrent.futures, joblib, logging.handlers, multiprocessing.pool, queue, tempfile, weakref
@@ -709,7 +703,6 @@ def test_the_random_objects_of_the_top_are_the_clients_or_raise(tmp_path: Path) 
     assert "db may not match" in derived
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(
     "top",
     [
