@@ -282,7 +282,7 @@ export class ModelCatalog {
     const { name, sha256 } = wanted;
     const first = this.#pools.get(name);
     // Devices reload it when its context size, sequences, cache type or projector change.
-    const replacesOwn = stored !== null && first?.stored === null && this.#isOfferedWithOtherContext(wanted);
+    const replacesOwn = stored !== null && first?.stored === null && this.#isOfferedWithOtherContext(first.model);
     const isChanged =
       needsReload || replacesOwn || ((stored?.contextSize ?? null) !== null && first?.model.contextSize !== wanted.contextSize);
     const hasOtherProjector = stored !== null && first?.stored?.projector?.sha256 !== stored.projector?.sha256;
