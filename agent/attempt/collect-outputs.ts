@@ -47,8 +47,6 @@ const MAX_NOTES = 10;
 const MAX_NAMED = 3;
 /** A listing without its entries, less the comma that the last one lacks. */
 const LISTING_BYTES = encodeListing([]).length - 1;
-/** What the listing needs for an entry besides its path. */
-const MAX_ENTRY_BYTES = 256;
 const NARROW = 'name the files that you need with --output, or take none with --output none';
 
 const sizeOf = (entry: OutputEntry): number => (entry.type === 'file' ? entry.size : 0);
@@ -105,8 +103,7 @@ async function findAll(collection: Collection, refuse: Refuse): Promise<Found[]>
     for (const entry of found) add({ ...entry, path: prefix + entry.path });
   }
   if (discards && all.some(replacesInput) && (isIncomplete || (await hasOuterLeftovers(collection, all)))) discards();
-  const bytes = all.reduce((sum, entry) => sum + entry.path.length + MAX_ENTRY_BYTES + (entry.type === 'file' ? entry.stats.size : 0), 0);
-  for (const { seenAs, location, stats } of (await collection.leftovers?.(collection.maxBytes - bytes)) ?? [])
+  for (const { seenAs, location, stats } of (await collection.leftovers?.(refuse)) ?? [])
     add({ type: 'file', path: OUTER_OUTPUTS + seenAs, location, stats });
   return all;
 }

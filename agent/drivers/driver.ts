@@ -147,8 +147,8 @@ export interface LeftFile {
 }
 
 export interface LeftFiles extends TreeFiles {
-  /** Finds the further files of the result. It gets the bytes that the output limit has left. */
-  readonly leftovers?: ((roomBytes: number) => Promise<LeftFile[]>) | undefined;
+  /** Finds the further files of the result. `refuse` fails the attempt for one of them. */
+  readonly leftovers?: ((refuse: (name: string, problem: string, fix: string) => void) => Promise<LeftFile[]>) | undefined;
   /** Present if the sandbox has created the `links` of the process. */
   readonly linked?: OwnLinks | undefined;
 }

@@ -32,6 +32,10 @@ it.for([
   ['mkdir ~/.sim; echo 1 > ~/.sim/$((1 + 1))', '~/.sim/2:1'],
   ['mkdir -p ~/.local/share/sim; echo 1 > ~/.local/share/sim/$((1 + 1))', '~/.local/share/sim/2:1'],
   ['mkdir -m 700 /tmp/cg-own; echo 1 > /tmp/cg-own/a; echo saved in /tmp/cg-own', '/tmp/cg-own/a:1'],
+  ['mkdir -m 700 /tmp/cg-own; echo 1 > /tmp/cg-own/a', '/tmp/cg-own/a:1'],
+  ['f=$(mktemp); echo 1 > $f; mv $f /tmp/cg-$((1 + 1)).json', '/tmp/cg-2.json:1'],
+  ['umask 077; n=cg; echo 1 > /tmp/$n.txt; echo 2 > $(mktemp)', '/tmp/cg.txt:1'],
+  ['d=~/.$(echo sim); mkdir $d; echo 1 > $d/$((1 + 1)); echo saved in $d.', '~/.sim/2:1'],
 ])('does not lose the result of the script `%s`', async ([script = '', files]) => {
   expect((await run(script)).stdout).toBe(`${files}\n`);
 });
@@ -58,19 +62,13 @@ it('makes no results folder for the files of programs', async () => {
   expect((await shell('ls')).stdout).toBe('go.sh\n');
 });
 
-it('leaves out large scratch data, and says so', async () => {
-  const staged = 'mkdir /tmp/cg-work; head -c 17M /dev/zero > /tmp/cg-work/a; echo 1 > /tmp/cg-work/b; sleep 0.02; wc /tmp/cg-work/a';
-  const ran = await run(`${staged}; echo 2 > /tmp/cg-out`);
-  expect([ran.stdout, ran.stderr]).toEqual([
-    '/tmp/cg-out:2\n/tmp/cg-work/b:1\n',
-    expect.stringContaining('/tmp/cg-work/a counts as scratch data'),
-  ]);
-  expect((await run('head -c 2M /dev/zero > /tmp/cg-a; wc /tmp/cg-a', '--max-output 1M')).stdout).toBe('');
-});
-
-it('returns a large file that was never read', async () => {
-  const { shell } = await run('head -c 17M /dev/zero > /tmp/cg-out');
-  expect((await shell('wc -c < results/outside-project/tmp/cg-out')).stdout).toBe(`${17 * 1024 ** 2}\n`);
+it('does not lose a large file that was read again', async () => {
+  const { shell } = await capturedHome({ 'project/go.sh': 'head -c 17M /dev/zero > /tmp/cg-out; sleep 0.02; wc /tmp/cg-out' }, grid);
+  const ran = await shell('corpgrid run -- sh go.sh >&2; wc -c < results/outside-project/tmp/cg-out; rm -r results');
+  expect(ran, ran.stderr).toMatchObject({ code: 0, stdout: `${17 * 1024 ** 2}\n`, warnings: [] });
+  const limited = await shell('corpgrid run --max-output 1M -- sh go.sh');
+  expect([limited.code, limited.stderr]).toEqual([1, expect.stringMatching(/--output none.*tmp\/cg-out/)]);
+  expect(await shell('corpgrid run --max-output 1M --output none -- sh go.sh')).toMatchObject({ code: 0, warnings: [] });
 });
 
 it('does not lose many small files that were never read', async () => {
@@ -112,21 +110,32 @@ it('does not send back the copies of inputs, or the caches of tsx and Jest', asy
   expect(ran, ran.stderr).toMatchObject({ code: 0, stdout: 'data\nlib\nref\n', warnings: [] });
 });
 
-it.for(['DB_PASS=made-up-4711', 'DATABASE_URL=postgres://ana:made-up-4711@db.example/a'])(
-  'does not return the password of %s',
-  async (variable) => {
-    const { shell } = await capturedHome({ 'project/go.sh': 'echo made-up-4711 > /tmp/cg-conf; echo 1 > /tmp/cg-out' }, grid);
-    const ran = await shell(`corpgrid run --env ${variable} -- sh go.sh; ${LIST}`);
-    expect(ran, ran.stderr).toMatchObject({ code: 0, stdout: '/tmp/cg-out:1\n' });
-  },
-);
+it.for([
+  ['DB_PASS=made-up-4711', 'made-up-4711'],
+  ['DB_PASSWORD=abc12', 'abc12'],
+  ['ACME=q7ZxK2vB9nRt4WmL', 'q7ZxK2vB9nRt4WmL'],
+  ['DATABASE_URL=postgres://ana:made-up-4711@db.example/a', 'made-up-4711'],
+])('does not return the password of %s', async ([variable, password]) => {
+  const script = `echo ${password} | tee /tmp/cg-conf > ~/.cg-conf; cat /tmp/cg-conf; echo 1 > /tmp/cg-out`;
+  expect((await run(script, `--env ${variable}`)).stdout).toBe('/tmp/cg-out:1\n');
+});
+
+it('fails for a result that holds a credential, but not for one with an ordinary setting', async () => {
+  const { shell } = await capturedHome({ 'project/go.sh': 'echo $DB_PASS $MAX_TOKENS $SORT_KEY > /tmp/cg-out' }, grid);
+  const ran = await shell('corpgrid run --env DB_PASS=made-up-4711 -- sh go.sh');
+  expect([ran.code, ran.stderr]).toEqual([1, expect.stringContaining('"/tmp/cg-out" holds a credential')]);
+  expect((await shell('grep -rs made-up results')).stdout).toBe('');
+  const plain = await shell(`corpgrid run --env MAX_TOKENS=4096 --env SORT_KEY=customer_id -- sh go.sh; ${LIST}`);
+  expect(plain, plain.stderr).toMatchObject({ code: 0, stdout: '/tmp/cg-out:4096 customer_id\n' });
+});
 
 it.for(['--secret MY_TOKEN', '--env MY_TOKEN'])('returns no credential of %s', async (flag) => {
   await grid.corpgrid('devices', 'set', 'desk', '--trusted', 'on');
   // A trusted device would decide the quorum of a later test alone.
   onTestFinished(async () => void (await grid.corpgrid('devices', 'set', 'desk', '--trusted', 'off')));
-  const script = 'echo $MY_TOKEN > ~/.netrc; echo $MY_TOKEN | rev > /tmp/cg-key; wc /tmp/cg-key; echo 1 > /tmp/cg-out';
-  const before = 'export MY_TOKEN=made-up-value-4711; printf $MY_TOKEN | corpgrid secrets set MY_TOKEN >&2';
+  const keys = 'echo $MY_TOKEN | base64 -d > /tmp/cg-key; echo $MY_TOKEN | rev > /tmp/cg-own; chmod 600 /tmp/cg-own';
+  const script = `echo $MY_TOKEN > ~/.netrc; ${keys}; echo 1 > /tmp/cg-out; wc /tmp/cg-key /tmp/cg-own /tmp/cg-out`;
+  const before = 'export MY_TOKEN=$(echo made-up-value-4711 | base64); printf $MY_TOKEN | corpgrid secrets set MY_TOKEN >&2';
   expect((await run(script, flag, before)).stdout).toBe('/tmp/cg-out:1\n');
 });
 

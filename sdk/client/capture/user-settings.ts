@@ -165,6 +165,7 @@ export function userSettings(workdir: string, job: FileWork, local: Variables, s
   const foreign =
     process.platform === 'linux' ? [] : shared.filter(([name, value]) => !/^(PATH|SHELL)$/.test(name) && namesOuterPath(value, place));
   const indexes = Object.keys(local).filter((name) => ARRAY_INDEX.test(name) && !(name in env));
+  const credentials = Object.entries(env).flatMap(([name, value]) => (isSecretVariable(name, value) ? name : []));
   const { TMPDIR = '' } = local;
   const ownTmp = /^(\/tmp\/*)?$/.test(TMPDIR) || 'TMPDIR' in env ? undefined : TMPDIR;
   const reasons = [
@@ -179,6 +180,7 @@ export function userSettings(workdir: string, job: FileWork, local: Variables, s
       ...place,
       ...(files && { settingFiles: [files.ref.sha256, files.ref.size] }),
       ...(shared.length > 0 && { variables: shared }),
+      ...(credentials.length > 0 && { credentials }),
     },
     variables: Object.fromEntries(sent.filter(isInEnv)),
     withheld: [...new Set([...secret, ...changing, ...tooLarge, ...indexes, ...foreign.map(([name]) => name)])],

@@ -7,14 +7,15 @@ import { MIB } from '#contract/primitives.ts';
 /** An archive in an archive is a dependency. */
 const SCRIPT = /\.(py|[cm]?js|rb|sh|R|clj|groovy)$/;
 const SETTINGS = /\.(properties|ya?ml|toml|ini|conf|xml)$|(^|\/)[^/]*(config|settings)[^/]*\.json$/;
-const MAX_MEMBER_BYTES = 8 * MIB;
+/** A larger member of that name is data. */
+const MAX_SETTINGS_BYTES = 16 * MIB;
 
 type Members = AsyncGenerator<[name: string, text: string]>;
 
-async function* membersOf(file: string, isWanted: (name: string) => boolean): Members {
+async function* membersOf(file: string, isWanted: (name: string, size: number) => boolean): Members {
   const zip = await yauzl.openPromise(file);
   for await (const entry of zip.eachEntry())
-    if (isWanted(entry.fileName) && entry.uncompressedSize <= MAX_MEMBER_BYTES)
+    if (isWanted(entry.fileName, entry.uncompressedSize))
       yield [entry.fileName, (await buffer(await zip.openReadStreamPromise(entry))).toString('latin1')];
 }
 
@@ -31,5 +32,5 @@ export async function* archiveTexts(file: string): Members {
   // A jar may have the code of all its dependencies, which name variables that the program does not need.
   const isOwn = (name: string): boolean => /^(BOOT|WEB)-INF\/classes\//.test(name) || (main ? name.startsWith(main) : !name.includes('/'));
   const isCode = (name: string): boolean => (name.endsWith('.class') ? isOwn(name) : SCRIPT.test(name) && (main === '' || isOwn(name)));
-  yield* membersOf(file, (name) => SETTINGS.test(name) || isCode(name));
+  yield* membersOf(file, (name, size) => (SETTINGS.test(name) && size <= MAX_SETTINGS_BYTES) || isCode(name));
 }

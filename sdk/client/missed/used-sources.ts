@@ -32,8 +32,9 @@ const DOCUMENTATION = /(^|\/)(README|CHANGELOG|CONTRIBUTING)[^/]*$|\.(example|sa
 /** A large table or log is data, whatever its rows quote. */
 const DATA = { name: /\.([ct]sv|jsonl|ndjson|log|fast[aq]|f[aq]|[sv]cf|sam)$/i, minBytes: MIB };
 const MAX_TEXT_BYTES = 16 * MIB;
-/** In such a command, a shard's own file is a program. In any other it is data. */
+/** In such a command, a shard's own file is a program. In any other it is data, unless it has settings or is a template. */
 const STARTS_OWN_FILE = /(^|[;&|] *|(?<![\w.-])((ba|da|z)?sh|source|python[\d.]*|-jar|-cp) +(-\w+ +)*)["']?(\.\/)?\{file\}/m;
+const TEMPLATE = /\.(j2|jinja2?|tm?pl|template|in)$/;
 const ARCHIVE = /\.([jw]ar|zip|pyz|egg)$/;
 const MAX_EXCERPTS = 1000;
 const COMPILED = /^(\x7fELF|\xca\xfe\xba\xbe)/;
@@ -66,7 +67,8 @@ export class UsedSources {
     this.#origin = origin;
     this.#disk = disk;
     this.#scripts = origin.command?.match(SHELL_SCRIPT) ?? [];
-    this.#dataFiles = new Set(STARTS_OWN_FILE.test(origin.command ?? '') ? [] : origin.shardFiles);
+    const inputs = STARTS_OWN_FILE.test(origin.command ?? '') ? [] : origin.shardFiles;
+    this.#dataFiles = new Set(inputs.filter((name) => !SETTINGS.test(name) && !TEMPLATE.test(name)));
   }
 
   /** What the command and these files name. Their paths start at the project. */

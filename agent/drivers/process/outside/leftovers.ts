@@ -25,6 +25,8 @@ export const WITHOUT_DATA = [
 const SOFTWARE_IN_HOME = /^(go|Library|\.local\/(bin|lib\w*))$/;
 /** Hidden files, caches, locks, libraries, and the random numbers of Java's names. */
 export const OF_PROGRAM = /^\.|cache|^(torchinductor_|jest_|tsx-\d+$)|(^|[._-])(lock|pid|tmp|so)$|\d{15}/i;
+/** The default names of `mktemp` and its relatives. */
+export const TEMPORARY_NAME = /^R?tmp|^pytest-of-/;
 const LOG = /(^|[._-])(logs?|(std)?err)$/i;
 
 export interface Leftover extends LeftFile {
@@ -32,6 +34,8 @@ export interface Leftover extends LeftFile {
   readonly top: string;
   /** The names on its path that are typical of the files that programs keep for themselves. */
   readonly doubts: readonly string[];
+  /** Only its owner may read it, or one of its folders. */
+  readonly isPrivate: boolean;
   /** By its name, or that of a folder. */
   readonly isLog: boolean;
   /** False only if it is certain that nothing has read the file since its last change. */
@@ -43,21 +47,18 @@ export interface LeftoverSearch extends Pick<TreeFiles, 'tmp' | 'outside' | 'rea
   /** The user's folders, which are neither hidden nor temporary. */
   readonly folders: readonly string[];
   readonly umask?: number | undefined;
-  /** The text of the command, and the last bytes of its stdout and stderr. */
-  readonly named: string;
+  /** Whether the command, its output or its sources have the name of this private entry. */
+  readonly isChosen: (name: string) => Promise<boolean>;
   /** The files that a watched command last opened only for writing. */
   readonly unread: readonly string[];
   readonly isInput: (seenAs: string, stats: Stats) => boolean;
 }
 
-interface Folder extends Pick<Leftover, 'seenAs' | 'top' | 'doubts' | 'isLog'> {
-  /** It is private and named, so the modes of its entries say nothing. */
-  readonly isPrivate?: boolean;
-}
+type Folder = Pick<Leftover, 'seenAs' | 'top' | 'doubts' | 'isLog' | 'isPrivate'>;
 
 /** `mkstemp` and `mkdtemp` make private entries. A command that has or prints such a name has saved something there. */
 function isPrivate(name: string, { mode }: Stats, { umask = 0 }: LeftoverSearch): boolean {
-  return (mode & 0o044) === 0 && ((umask & 0o044) !== 0o044 || /^R?tmp|^pytest-of-/.test(name));
+  return (mode & 0o044) === 0 && ((umask & 0o044) !== 0o044 || TEMPORARY_NAME.test(name));
 }
 
 /** It follows no link, and leaves out empty files, caches, and programs that the command has built and started. */
@@ -75,7 +76,7 @@ export async function findLeftovers(search: LeftoverSearch): Promise<Leftover[]>
   }
 
   const found: Leftover[] = [];
-  const folders: Folder[] = [{ seenAs: outside === undefined ? '/tmp' : '', top: '', doubts: [], isLog: false }];
+  const folders: Folder[] = [{ seenAs: outside === undefined ? '/tmp' : '', top: '', doubts: [], isLog: false, isPrivate: false }];
   for (const folder of folders) {
     const names = ifPossible(() => readdirSync(onDisk(folder.seenAs))) ?? [];
     if (folder.top !== '' && names.some((name) => CACHE_TAGS.has(name))) continue;
@@ -90,12 +91,18 @@ export async function findLeftovers(search: LeftoverSearch): Promise<Leftover[]>
       const inHome = seenAs.startsWith(`${home}/`) ? seenAs.slice(home.length + 1) : '';
       if (stats === undefined || isHomeCache(inHome) || SOFTWARE_IN_HOME.test(inHome)) continue;
       const isNewlyPrivate = !folder.isPrivate && isPrivate(name, stats, search);
-      if (isNewlyPrivate && !search.named.includes(`/${name}`)) continue;
+      if (isNewlyPrivate && !(await search.isChosen(name))) continue;
       if (WITHOUT_DATA.some((pattern) => pattern.test(stats.isDirectory() ? `${seenAs}/` : seenAs))) continue;
       const isDoubtful = OF_PROGRAM.test(name) || ofTools.includes(folder.seenAs);
       const doubts = isDoubtful ? [...folder.doubts, name] : folder.doubts;
-      const entry = { seenAs, top: folder.top || seenAs, doubts, isLog: folder.isLog || LOG.test(name) };
-      if (stats.isDirectory()) folders.push({ ...entry, isPrivate: folder.isPrivate || isNewlyPrivate });
+      const entry = {
+        seenAs,
+        top: folder.top || seenAs,
+        doubts,
+        isLog: folder.isLog || LOG.test(name),
+        isPrivate: folder.isPrivate || isNewlyPrivate,
+      };
+      if (stats.isDirectory()) folders.push(entry);
       if (!stats.isFile() || stats.size === 0 || (outside !== undefined && stats.ctimeMs < readyMs) || isInput(seenAs, stats)) continue;
       const file = { ...entry, location: onDisk(seenAs), stats, isRead: isRead(seenAs, stats) };
       if (!(file.isRead && stats.mode & 0o100)) found.push(file);

@@ -1,7 +1,7 @@
 import { lstatSync, type Stats } from 'node:fs';
 import path from 'node:path';
 
-import { hasTime, type Observed, type WorkEntry } from '#agent/sandbox/process-tree.ts';
+import { hasTime, type WorkEntry } from '#agent/sandbox/process-tree.ts';
 import type { ShardWarning } from '#contract/agent/attempt-report.ts';
 import { shellWord } from '#contract/jobs/command-text.ts';
 import { ifPossible } from '#runtime/errors.ts';
@@ -9,24 +9,19 @@ import { escapeGlob } from '#runtime/files/glob.ts';
 import { parentsOf } from '#runtime/files/relative-path.ts';
 
 import type { LeftFiles, PreparedProcess } from '../../driver.ts';
+import { maskText } from '../mask-secrets.ts';
 import type { BorrowedSandbox } from '../sandbox-pool.ts';
 import { findLeftovers, type Leftover, OF_PROGRAM } from './leftovers.ts';
 import { writesBehindLinks } from './linked-writes.ts';
 import { leadsToUser, outerWrites } from './outer-writes.ts';
-import { returnedLeftovers } from './returned-leftovers.ts';
+import { credentialsOf, returnedLeftovers } from './returned-leftovers.ts';
 import { presentLinksOf, sharedLinksOf } from './shared-links.ts';
+import { commandText, type Ended, WrittenNames } from './written-names.ts';
 
 /** Finds the results that a successful command has left outside its working directory. */
 
 const MAX_FOUND_FILES = 1000;
 const MAX_NAMED_FILES = 5;
-
-interface Ended {
-  /** The last bytes of the command's stdout and stderr. */
-  readonly stdout: string;
-  readonly stderr: string;
-  readonly observed: readonly Observed[];
-}
 
 /** In a captured job, a folder of inputs may be a link. The inputs are then where it leads. */
 function isBelowLink({ own }: BorrowedSandbox, name: string): boolean {
@@ -115,14 +110,7 @@ export async function lostResults(
   return { text: `the command wrote ${listOf(names)} outside the working directory: ${input}${fix}`, isDeclared: linked !== undefined };
 }
 
-/** The command with the values of its variables. In a script, a placeholder has become one. */
-function commandText({ tree }: BorrowedSandbox, { argv = [], env }: PreparedProcess): string {
-  const values = new Map(Object.entries({ ...tree.environment, ...env }));
-  const text = argv.join(' ').replaceAll(/["']/g, '').replaceAll('~/', '$HOME/');
-  return text.replaceAll(/\$\w+|\$\{\w+(:-[^}]*)?\}/g, (variable) => values.get(/\w+/.exec(variable)?.[0] ?? '') ?? variable);
-}
-
-function leftoversOf(borrowed: BorrowedSandbox, process: PreparedProcess, { stdout, stderr, observed }: Ended): Promise<Leftover[]> {
+function leftoversOf(borrowed: BorrowedSandbox, { observed }: Ended, names: WrittenNames): Promise<Leftover[]> {
   const { tree, captured } = borrowed;
   const hasUserPaths = tree.files().outside !== undefined;
   return findLeftovers({
@@ -130,7 +118,7 @@ function leftoversOf(borrowed: BorrowedSandbox, process: PreparedProcess, { stdo
     home: (hasUserPaths && tree.environment['HOME']) || '/tmp',
     folders: hasUserPaths ? foldersOf(borrowed) : [],
     umask: captured?.view.umask,
-    named: commandText(borrowed, process) + stdout + stderr,
+    isChosen: (name) => names.isChosen(name),
     unread: observed.flatMap(({ kind, subject }) => (kind === 'unread' ? subject : [])),
     isInput: inputTest(borrowed),
   });
@@ -145,7 +133,8 @@ async function unreturnedResults(borrowed: BorrowedSandbox, process: PreparedPro
   if (!startsLikeUser(borrowed, process) || process.collect === undefined) return [];
   const command = commandText(borrowed, process);
   const isNamed = (seenAs: string): boolean => command.includes(seenAs) && !OF_PROGRAM.test(path.posix.basename(seenAs));
-  const unread = (await leftoversOf(borrowed, process, ended)).filter(({ isLog, isRead }) => !isLog && !isRead);
+  const all = await leftoversOf(borrowed, ended, new WrittenNames(borrowed, process, ended));
+  const unread = all.filter(({ isLog, isRead }) => !isLog && !isRead);
   return unread.flatMap(({ seenAs, doubts }) => (doubts.length === 0 || isNamed(seenAs) ? seenAs : []));
 }
 
@@ -157,10 +146,15 @@ export function leftoverSource(
   log: (text: string) => void,
 ): LeftFiles['leftovers'] {
   if (!startsLikeUser(borrowed, process) || process.collect !== undefined) return undefined;
-  return async (roomBytes) => {
-    const all = await leftoversOf(borrowed, process, ended);
-    const { files, omitted } = await returnedLeftovers(all, borrowed, process, ended.observed, roomBytes);
-    if (omitted.length > 0) log(`${listOf(omitted)} counts as scratch data. To get it, write it to the working directory`);
+  return async (refuse) => {
+    const names = new WrittenNames(borrowed, process, ended);
+    const named: Leftover[] = [];
+    for (const file of await leftoversOf(borrowed, ended, names)) if (await names.isNamed(file)) named.push(file);
+    const { files, withCredentials } = await returnedLeftovers(named, borrowed, process);
+    const shown = ({ seenAs }: Leftover): string => maskText(seenAs, credentialsOf(borrowed, process));
+    const result = withCredentials.find(({ isRead, isLog, doubts }) => !isRead && !isLog && doubts.length === 0);
+    if (result !== undefined) refuse(shown(result), 'holds a credential of the job', 'delete it, or write it to the working directory');
+    if (withCredentials.length > 0) log(`${listOf(withCredentials.map(shown))} is not returned, because it holds a credential`);
     return files;
   };
 }
@@ -172,7 +166,7 @@ export async function tmpWarnings(
   ended: Ended,
   hasResult: boolean,
 ): Promise<ShardWarning[]> {
-  const all = startsLikeUser(borrowed, process) ? [] : await leftoversOf(borrowed, process, ended);
+  const all = startsLikeUser(borrowed, process) ? [] : await leftoversOf(borrowed, ended, new WrittenNames(borrowed, process, ended));
   const likely = all.filter(({ doubts, isLog, isRead }) => doubts.length === 0 && !isLog && !(hasResult && isRead));
   const left = likely.flatMap(({ seenAs, top }) => (/^\/tmp\/[^/]+$/.test(top) ? seenAs : []));
   const text = `the command wrote ${listOf(left)}, but /tmp is discarded. Write to the working directory`;

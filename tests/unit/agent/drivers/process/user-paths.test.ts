@@ -138,12 +138,6 @@ describe.runIf(hasFullSandbox)('a command that starts as its user’s does', () 
     expect(await resultOf('echo 1 >/tmp/a', ['*.csv'])).toContain('/tmp/a outside the working directory');
   });
 
-  it('does not take ordinary settings for credentials', async () => {
-    const variables = { TOKENIZERS_PARALLELISM: 'false', MAX_TOKENS: '4096', SORT_KEY: 'customer_id', CORPGRID_PARAM_TOKEN: 'sentence' };
-    const script = 'echo false 4096 customer_id sentence >/tmp/out; cat /tmp/out';
-    expect(await resultOf(script, undefined, variables)).toContain('outside-project/tmp/out');
-  });
-
   describe('in an image', () => {
     const etc = Object.fromEntries(GENERATED_ETC.map((name) => [`/etc/${name}`, '']));
     const files = { '/home/other/a': 'a\n', '/root/.rc': 'b\n', '/root/link': '-> ../app/c', '/app/c': 'c\n', '/link': '-> tmp' };

@@ -209,6 +209,11 @@ describe.runIf(process.platform === 'linux')('a plain job', () => {
     expect(await judge([[`text ${subject}`]], settings, { 'p/corpus/a.txt': 'echo $API_KEY' })).toMatch(message);
   });
 
+  it.each(['runs/a.yaml', 'runs/a.json', 'runs/a.j2'])('searches the shard’s own file %s', async (name) => {
+    const settings = { withheldVariables: ['API_KEY'], command: 'train {file}', shardFiles: [name] };
+    expect(await judge([[`text ${name}`]], settings, { [`p/${name}`]: '{"key": "${API_KEY}"}' })).toMatch(/needed the variable API_KEY/);
+  });
+
   it.each([
     ['java Main', /needed the variable JAVA_TOOL_OPTIONS/],
     ['sh a.sh', /^$/],
