@@ -50,12 +50,11 @@ export const MAX_WARNING_LENGTH = 2_000;
  * - `temporary`: it left results in /tmp.
  * - `outside`: a captured command left files outside its working directory.
  * - `checkpoint`: its checkpoint directory stayed empty.
- * - `machine`: the machine lacks the job's locale, or its clock is behind the files.
  * - `caches`: it wrote to caches, which are left out. The job shows this as a note.
  * - `logged`: a note that is also in the shard's stderr.
  */
 export const ShardWarning = z.object({
-  code: z.enum(['temporary', 'outside', 'checkpoint', 'machine', 'caches', 'logged']),
+  code: z.enum(['temporary', 'outside', 'checkpoint', 'caches', 'logged']),
   text: z.string().max(MAX_WARNING_LENGTH),
 });
 export type ShardWarning = z.infer<typeof ShardWarning>;

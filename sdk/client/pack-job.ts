@@ -28,7 +28,7 @@ import { packBundles } from './pack/pack-bundles.ts';
 import type { PackedModules } from './pack/pack-module.ts';
 import { findShards } from './pack/pack-shards.ts';
 import { packStdin } from './pack/pack-stdin.ts';
-import { packTimes } from './pack/pack-times.ts';
+import { checkWithoutTimes, packTimes } from './pack/pack-times.ts';
 import type { PackedObject } from './pack/packed-object.ts';
 import { type PackedPart, Packing, type PackOptions, withPath } from './pack/packing.ts';
 import { type JobOrigin, originOf } from './pack/job-origin.ts';
@@ -106,7 +106,7 @@ export async function packJobs(
   const { readJobFile } = await import('./pack/read-job-file.ts');
   const warnings: string[] = [];
   const bytes = [await readBounded(file, MAX_JOB_FILE_BYTES, 'the job file')];
-  const value = await readJobFile({ name: file, bytes, warn: (text) => warnings.push(text) });
+  const value = await readJobFile({ name: file, bytes });
   const folder = path.dirname(path.resolve(file));
   const options = { outFolders: [path.join(folder, 'results'), path.resolve('results')], ...given };
   const shared = { folder, overrides, warnings, options: { ...options, jobFile: withRealParent(path.resolve(file)) } };
@@ -283,7 +283,8 @@ async function packWork(given: JobFile, { folder, id, idOf, overrides, options, 
     };
     const captured = await capture?.complete(checked(JobSpec, draft), shardFiles);
     // Without their times, captured build results would look up to date.
-    const times = takesFileTimes(job) || captureIn(captured?.changes.env) !== undefined ? packTimes(packing) : undefined;
+    const takesTimes = takesFileTimes(job) || captureIn(captured?.changes.env) !== undefined;
+    const times = takesTimes ? packTimes(packing) : undefined;
     const packed = {
       ...draft,
       ...captured?.changes,
@@ -294,6 +295,7 @@ async function packWork(given: JobFile, { folder, id, idOf, overrides, options, 
     if (options.withEarlier !== undefined) checkPlaceholders(packing, job, spec.shards);
     const commandWarnings =
       options.withEarlier === undefined ? reviewCommand(packing, { ...job, ...environment?.changes }, source.files) : [];
+    const lacksTimes = takesTimes && times === undefined && checkWithoutTimes(packing);
     const objects = new Map(packing.parts.flatMap((part) => part.objects).map((object) => [object.ref.sha256, object]));
     return {
       id,
@@ -314,6 +316,7 @@ async function packWork(given: JobFile, { folder, id, idOf, overrides, options, 
           : {
               ...originOf(packing, capture?.work ?? job, shardFiles, spec),
               ...captured?.origin,
+              ...(lacksTimes && { lacksTimes }),
             },
       repair: captured?.repair,
       close: () => packing.close(),

@@ -135,7 +135,7 @@ export const PROGRAMS: Readonly<Record<string, Everyday>> = {
   'sort, in a locale that the machine lacks': {
     files: WORDS,
     env: { LANG: 'en_US.UTF-8' },
-    flags: ['--env', 'LC_ALL=en_XX.UTF-8'],
+    flags: ['--clean', '--env', 'LC_ALL=en_XX.UTF-8'],
     run: 'sort words.txt',
     told: /lacks the locale en_XX/,
   },

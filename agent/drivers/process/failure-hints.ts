@@ -105,9 +105,9 @@ const OWN_GRADE_LIMITS = [
   ],
 ] as const;
 
-/** The limit of the grade `own` that a program's stderr points to. */
-export function ownLimitIn(stderr: string): string | undefined {
-  const lines = stderr.split('\n');
+/** The limit of the grade `own` that a program's stderr points to. A program that has succeeded may have passed over a closed file in /etc. */
+export function ownLimitIn(stderr: string, hasSucceeded = false): string | undefined {
+  const lines = stderr.split('\n').filter((line) => !(hasSucceeded && line.includes('/etc/')));
   return OWN_GRADE_LIMITS.find(([error, file]) => lines.some((line) => error.test(line) && file.test(line)))?.[2];
 }
 

@@ -8,8 +8,8 @@ import type { Layer, PreparedProcess } from '../driver.ts';
 
 /** Finds the settings of this machine that make a command act differently than on the user's, and replaces those that it can. */
 
-/** A file may be this much newer than the machine's clock without a warning. Synchronized clocks differ by less. */
-const CLOCK_TOLERANCE_MS = 1_000;
+/** A command that compares times waits this long for the machine's clock to pass those of its files. */
+const MAX_CLOCK_WAIT_MS = 10_000;
 
 type Variables = Readonly<Record<string, string>>;
 
@@ -51,10 +51,11 @@ export function zoneAndLocaleFor(command: PreparedProcess, variables: Variables,
   return { ...(needsZone && { TZDIR: `${folder}/zoneinfo` }), ...locales };
 }
 
-/** The first locale that the job's own `env` names, and that the shard lacks. A captured job has its own, as has a job with LOCPATH. */
+/** The first locale that the job's own `env` names, and that the shard lacks. A captured job has its own, as has a job with LOCPATH, and a client on Linux has sent those that it has. */
 function missingLocale(command: PreparedProcess): string | undefined {
   const { env, environment } = command;
   if (environment?.layout === 'root' || captureIn(env) !== undefined || 'LOCPATH' in env || process.platform === 'win32') return undefined;
+  if (localViewIn(env)?.platform === 'linux') return undefined;
   return localeVariables(env).find(([, locale]) => !isSent(command, `locale/${locale}/LC_CTYPE`) && !hasLocale(command, locale))?.[1];
 }
 
@@ -73,15 +74,12 @@ function newestOf({ entries, timeOf }: Layer): { readonly path: string; readonly
   return found;
 }
 
-/** A warning for a command that starts at the wall time `now`, in milliseconds. Empty if there is no difference. */
-export function machineDifferences(command: PreparedProcess, now: number): string {
+/** What keeps a command from starting at the wall time `now`: a problem, or else the milliseconds that it has to wait. */
+export function machineDifference(command: PreparedProcess, now: number): string | number {
   const locale = missingLocale(command);
-  const future = command.layers.map(newestOf).find(({ ms }) => ms > now + CLOCK_TOLERANCE_MS);
-  return [
-    locale && `its machine lacks the locale ${locale}, so programs use the locale C: install it there, or name C.UTF-8`,
-    future &&
-      `${future.path} is ${Math.round((future.ms - now) / 1000)} s newer than the clock of its machine, so files that the command writes look older: correct the clocks, or the time of the file`,
-  ]
-    .filter(Boolean)
-    .join('; ');
+  if (locale !== undefined) return `its machine lacks the locale ${locale}: install it there, or name C.UTF-8`;
+  if (localViewIn(command.env)?.times === undefined) return 0;
+  const [future] = command.layers.map(newestOf).sort((a, b) => b.ms - a.ms);
+  if (future === undefined || future.ms - now <= MAX_CLOCK_WAIT_MS) return Math.max(0, (future?.ms ?? 0) - now);
+  return `${future.path} is ${Math.round((future.ms - now) / 1000)} s newer than the clock of its machine, so files that the command writes would look older: correct the clocks, or the time of the file`;
 }

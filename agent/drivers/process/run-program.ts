@@ -21,7 +21,7 @@ import { commandOf } from './command.ts';
 import { environmentOf } from './environment.ts';
 import { architectureLimitIn, ownLimitIn } from './failure-hints.ts';
 import { type Cause, exitFailure, failureFor, reportFailure, startFailure } from './failure-reasons.ts';
-import { machineDifferences } from './machine-differences.ts';
+import { machineDifference } from './machine-differences.ts';
 import { maskText } from './mask-secrets.ts';
 import { MemoryGuard } from './memory-guard.ts';
 import { isOomVictim, OOM_REASON } from './oom-kills.ts';
@@ -64,6 +64,9 @@ interface FinishedRun {
   readonly attachment?: DriverAttachment | undefined;
 }
 
+/** File systems take their times from a coarse clock. */
+const CLOCK_TICK_MS = 20;
+
 /**
  * Runs one attempt's program in the borrowed sandbox. Returns null if a reused sandbox failed before the program started, as it does when
  * an earlier program left files that cannot be removed.
@@ -77,8 +80,9 @@ export async function runProgram(
   store?: CheckpointStore,
 ): Promise<UncheckedResult | null> {
   const { process } = needs.request;
-  const differences = process?.warn && machineDifferences(process, host.clock.wall());
-  if (differences) warn(needs.request, { code: 'machine', text: differences });
+  const difference = process?.warn && process.session === undefined ? machineDifference(process, host.clock.wall()) : 0;
+  if (typeof difference === 'string') return { ok: false, reason: reportFailure(needs.request, difference), seconds: 0 };
+  if (difference > 0) await new Promise<void>((resolve) => host.scheduler.after(difference + CLOCK_TICK_MS, resolve));
   const { idsProblem } = borrowed.tree;
   if (idsProblem !== undefined)
     noteWriterFor(needs.request)(
@@ -146,10 +150,9 @@ async function outcomeOf(ran: FinishedRun, borrowed: BorrowedSandbox, { request,
     const quotable = request.process?.session?.workspace.home === undefined ? ran : { stderr: '' };
     return isOomVictim(end, borrowed.oomKills) ? failed(OOM_REASON, true) : failed(exitFailure(end, quotable, limits, hintContext));
   }
-  // An error caused by the sandbox gets a warning, because a script without `set -e` succeeds in spite of it.
-  const limit = (own && ownLimitIn(ran.stderr)) ?? architectureLimitIn(end, ran.stderr);
-  if (limit !== undefined) noteWriterFor(request)(`warning: ${limit}`);
-  const problem = await collectAll(borrowed, request, ran);
+  // A script without `set -e` carries on after a step that the sandbox has broken.
+  const limit = request.process?.session ? undefined : ((own && ownLimitIn(ran.stderr, true)) ?? architectureLimitIn(end, ran.stderr));
+  const problem = limit ?? (await collectAll(borrowed, request, ran));
   if (problem !== null) return keepStdout(ran, request).then(() => failed(problem));
   const { process, outputPath, attachmentPath = '' } = request;
   const changes = process?.collectChanges && lstatSync(attachmentPath, { throwIfNoEntry: false });

@@ -73,7 +73,9 @@ async function compareJob(client: GridClient, job: MissingJob, signal?: AbortSig
   if (job.session) return { warnings: [], notes: recordNotes(record).map(printable) };
   const { capturedMisses, checkJob } = await import('../capture/check-job.ts');
   const { shards } = known ?? (await checkJob(client, job, origin, signal, record));
-  return capturedMisses(record, shards, origin, known?.obstacle, job.shards);
+  const missed = capturedMisses(record, shards, origin, known?.obstacle, job.shards);
+  if (!origin.lacksTimes) return missed;
+  return { ...missed, notes: [...missed.notes, notChecked('the job has too many files to keep their times, so all have 2020-01-01')] };
 }
 
 /** A result that is not the local one stays so in the jobs that use it. */

@@ -67,6 +67,8 @@ export const JobOrigin = z.object({
   applies: z.literal(true).optional(),
   /** The job has `watch: false`. */
   isUnwatched: z.literal(true).optional(),
+  /** The job has too many files to keep their modification times. */
+  lacksTimes: z.literal(true).optional(),
   /** Whether the job could be submitted with `capture`. */
   mayCapture: z.boolean().optional(),
   /** The client's standard input has had no data, like that of the shards. A `silent` one was still open. */

@@ -1,5 +1,5 @@
 import { FILE_TIMES_NAME, MAX_FILE_TIMES_BYTES } from '#contract/jobs/file-times.ts';
-import { ifPossible } from '#runtime/errors.ts';
+import { GridError, ifPossible } from '#runtime/errors.ts';
 import { nanosecondsOf, sha256Of } from '#runtime/files/file-platform.ts';
 import { encodeListing } from '#runtime/files/file-set.ts';
 import { comparePaths } from '#runtime/files/relative-path.ts';
@@ -12,12 +12,17 @@ import type { Packing } from './packing.ts';
 const MAX_FILES = 250_000;
 
 /** The object for a job's `fileTimes`. Undefined if it has no files, or too many. */
-export function packTimes({ times, treeFiles, warnings }: Packing): PackedObject | undefined {
+export function packTimes({ times, treeFiles }: Packing): PackedObject | undefined {
   if (times.size === 0) return undefined;
-  const object = times.size > MAX_FILES ? undefined : listOf(times, treeFiles.flat());
-  if (object === undefined)
-    warnings.push('the job has too many files to keep their modification times, so all have the time 2020-01-01. Split it to keep them');
-  return object;
+  return times.size > MAX_FILES ? undefined : listOf(times, treeFiles.flat());
+}
+
+/** For a job that gets no times: whether it has files. @throws GridError TOO_LARGE if its command reads their times */
+export function checkWithoutTimes({ times, timeReader }: Packing): boolean {
+  if (times.size === 0 || timeReader === undefined) return times.size > 0;
+  throw new GridError('TOO_LARGE', `the job has too many files to keep their modification times, which \`${timeReader}\` reads`, {
+    fix: `split it into jobs of fewer than ${MAX_FILES.toLocaleString('en')} files`,
+  });
 }
 
 /**

@@ -70,15 +70,15 @@ export class TimeOrder {
 }
 
 /**
- * `cache` compares no times, so those of a command that reads them go into its settings. A build tool has their order there in any job, whose
- * results a later one may reuse. Call it after all files are packed.
+ * `cache` compares no times, so those of a command that reads them go into its settings, and for a build tool their order. The
+ * agent checks its clock for such a command. Call it after all files are packed.
  */
 export function withTimes(
   { timeReader, timeOrder }: { readonly timeReader?: string | undefined; readonly timeOrder?: TimeOrder | undefined },
-  { cache, env }: Partial<JobSpec>,
+  { env }: Partial<JobSpec>,
   times?: ObjectRef,
 ): JobSpec['env'] {
   const view = localViewIn(env);
-  if ((cache !== true && timeOrder === undefined) || timeReader === undefined || times === undefined || view === undefined) return env;
+  if (timeReader === undefined || times === undefined || view === undefined) return env;
   return { ...env, ...captureVariable({ ...view, times: timeOrder?.ofJob ?? times.sha256 }) };
 }

@@ -71,7 +71,7 @@ describe.runIf(runsOnLinux)('doctor', { timeout: 60_000 }, () => {
 });
 
 describe.runIf(runsOnLinux && process.arch === 'x64')('a 32-bit program', () => {
-  const { run, reasonOf } = commandDriver({ sandbox: anySandbox });
+  const { reasonOf } = commandDriver({ sandbox: anySandbox });
   /** An ELF header, one segment, and the system call `exit(0)`. */
   const CREATE = String.raw`perl -e 'print pack "a16 S2 L5 S6 L8 H*", "\x7fELF\1\1\1", 2, 3, 1, 0x8048054, 52, 0, 0, 52, 32, 1, 0, 0, 0,
     1, 0, 0x8048000, 0, 93, 93, 5, 4096, "b80100000031dbcd80"' >solver; chmod +x solver`;
@@ -85,10 +85,7 @@ describe.runIf(runsOnLinux && process.arch === 'x64')('a 32-bit program', () => 
     expect(await reasonOf({ run: `${CREATE}; ${command}` })).toContain('cannot run 32-bit programs');
   });
 
-  it('causes a warning if its script carries on', async () => {
-    expect(await run({ run: `${CREATE}; ./solver; true` })).toMatchObject({
-      result: { ok: true },
-      stderr: expect.stringMatching(/warning.*32-bit/),
-    });
+  it('fails the shard even if its script carries on', async () => {
+    expect(await reasonOf({ run: `${CREATE}; ./solver; true` })).toContain('cannot run 32-bit programs');
   });
 });

@@ -53,7 +53,8 @@ describe.runIf(process.platform === 'linux')('the grade own', () => {
   it.runIf(LANDLOCK_ABI > 0)('names the cause when a script writes to /tmp, also if the script goes on', async () => {
     const write = `echo >/tmp/corpgrid-test-${uniqueSeconds()}`;
     expect(await reasonOf({ run: write })).toContain('write to $TMPDIR');
-    expect((await run({ run: `${write}; true` })).stderr).toContain('warning: the sandbox grade "own" closes /tmp');
+    expect(await reasonOf({ run: `${write}; true` })).toContain('write to $TMPDIR');
+    expect((await run({ run: 'cat /etc/shadow; true' })).result.ok).toBe(true);
   });
 
   it.runIf(existsSync('/usr/bin/git'))('runs git without the settings of the machine', async () => {

@@ -1,12 +1,13 @@
 import { describe, expect, it } from 'vitest';
 
 import type { PreparedProcess } from '#agent/drivers/driver.ts';
+import { captureVariable, PROJECT_SCOPE } from '#contract/environments/capture.ts';
 import { commandDriver } from '#tests/support/command-driver.ts';
 import { hasFullSandbox } from '#tests/support/sandbox-grade.ts';
 import { writeLayer } from '#tests/support/run-command.ts';
 
 describe.skipIf(!hasFullSandbox)('what a command leaves', () => {
-  const { folder, outputOf } = commandDriver();
+  const { folder, outputOf, reasonOf } = commandDriver();
   const layers = [writeLayer(folder, { 'in.txt': 'a', 'src/lib.py': '' }), writeLayer(folder, { big: 'b' })];
 
   async function warningsOf(run: string, process: Partial<PreparedProcess> = {}): Promise<string[]> {
@@ -39,15 +40,17 @@ describe.skipIf(!hasFullSandbox)('what a command leaves', () => {
     expect(await warningsOf(run)).toEqual([]);
   });
 
-  it('comes with a warning if the machine lacks its locale', async () => {
-    expect(await warningsOf('true', { env: { LANG: 'xx_XX.UTF-8' } })).toEqual([expect.stringContaining('lacks the locale xx_XX.UTF-8')]);
+  it('is no result if the machine lacks its locale', async () => {
+    expect(await reasonOf({ run: 'true', process: { env: { LANG: 'xx_XX.UTF-8' }, warn() {} } })).toContain('lacks the locale xx_XX.UTF-8');
     expect(await warningsOf('true', { env: { LANG: 'xx_XX.UTF-8', LC_ALL: 'C.UTF-8' } })).toEqual([]);
   });
 
-  it('comes with a warning if an input is newer than the clock', async () => {
-    const at = (ms: number) => ({ layers: [{ ...writeLayer(folder, { a: '' }), timeOf: () => ms * 1000 }] });
-    expect(await warningsOf('true', at(Date.now()))).toEqual([]);
-    expect(await warningsOf('true', at(Date.now() + 3_600_000))).toEqual([expect.stringMatching(/^a is \d+ s newer than the clock/)]);
+  it('is newer than its inputs if it compares times, although the clock is behind', async () => {
+    const env = captureVariable({ ...PROJECT_SCOPE, times: 'a'.repeat(64) });
+    const at = (ms: number) => ({ layers: [{ ...writeLayer(folder, { a: '' }), timeOf: () => ms * 1000 }], env, warn() {} });
+    expect(await outputOf({ run: 'touch b; find b -newer a', process: at(Date.now() + 500) })).toBe('b\n');
+    expect(await reasonOf({ run: 'true', process: at(Date.now() + 3_600_000) })).toMatch(/^a is \d+ s newer than the clock/);
+    expect(await warningsOf('true', { ...at(Date.now() + 3_600_000), env: {} })).toEqual([]);
   });
 
   it('does not depend on the files that its links name outside the sandbox', async () => {

@@ -1,6 +1,6 @@
 import { expect, it } from 'vitest';
 
-import { packTimes } from '#sdk/client/pack/pack-times.ts';
+import { checkWithoutTimes, packTimes } from '#sdk/client/pack/pack-times.ts';
 import { Packing } from '#sdk/client/pack/packing.ts';
 
 it.each([
@@ -8,8 +8,16 @@ it.each([
   [250_001, 6, false],
   [8_000, 2_000, true],
   [8_400, 2_000, false],
-])('keeps the times of %i files with paths of %i bytes, or warns', (count, length, isKept) => {
+])('keeps the times of %i files with paths of %i bytes: %s', (count, length, isKept) => {
   const packing = new Packing('/');
   for (let n = 0; n < count; n++) packing.times.set(String(n).padStart(6, '0').padEnd(length, 'x'), 1);
-  expect([packTimes(packing) !== undefined, packing.warnings.length]).toEqual([isKept, isKept ? 0 : 1]);
+  expect(packTimes(packing) !== undefined).toBe(isKept);
+});
+
+it('refuses a command that reads times which the job cannot keep', () => {
+  const packing = new Packing('/');
+  packing.times.set('a', 1);
+  expect(checkWithoutTimes(packing)).toBe(true);
+  packing.timeReader = 'make';
+  expect(() => checkWithoutTimes(packing)).toThrow('modification times, which `make` reads');
 });
