@@ -4,7 +4,7 @@ import { DEFAULT_RUN_MIB } from '#contract/agent/auto-memory.ts';
 import { GridError } from '#runtime/errors.ts';
 import { columnNameOf, usedWidthOf } from '#sdk/client/pack/csv-layout.ts';
 import { readRecords } from '#sdk/client/pack/csv-table.ts';
-import { lineError, type TextSource } from '#sdk/client/pack/read-lines.ts';
+import { lineError, type RowSource } from '#sdk/client/pack/read-lines.ts';
 
 import { DAY, type Job, type Machine } from './workload.ts';
 
@@ -42,7 +42,7 @@ export function parseMachines(text: string): Machine[] {
   return Array.from({ length: Number(count) }, () => ({ cores, gpus, memoryMiB: 4_096 * cores }));
 }
 
-export async function readTrace(name: string, warn: TextSource['warn']): Promise<Job[]> {
+export async function readTrace(name: string, warn: RowSource['warn']): Promise<Job[]> {
   const bytes = await readFile(name).catch((error: Error) => {
     throw new GridError('BAD_SPEC', `${name} cannot be read: ${error.message}`, { fix: 'give --trace the path of a CSV file' });
   });
@@ -50,7 +50,7 @@ export async function readTrace(name: string, warn: TextSource['warn']): Promise
 }
 
 /** The jobs in the order of submission, with the first at time 0. */
-export async function parseTrace(source: TextSource): Promise<Job[]> {
+export async function parseTrace(source: RowSource): Promise<Job[]> {
   const { name } = source;
   const batches = [];
   for await (const batch of readRecords(source, COLUMNS)) batches.push(batch);
@@ -77,7 +77,7 @@ export async function parseTrace(source: TextSource): Promise<Job[]> {
   return jobs.map((job) => ({ ...job, submitAt: job.submitAt - first }));
 }
 
-function columnsOf(cells: readonly string[], line: number, { name, warn }: TextSource): string[] {
+function columnsOf(cells: readonly string[], line: number, { name, warn }: RowSource): string[] {
   const columns = cells.slice(0, usedWidthOf(cells)).map((cell) => columnNameOf(cell).toLowerCase().replaceAll(/[ -]/g, '_'));
   const missing = REQUIRED.find((column) => !columns.includes(column));
   if (missing !== undefined) throw lineError(name, line, `has no column ${missing}`, `name the columns ${REQUIRED.join(', ')} in a header`);

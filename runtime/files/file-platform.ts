@@ -1,4 +1,4 @@
-import { isAscii as isAsciiBytes, isUtf8 as isUtf8Bytes } from 'node:buffer';
+import { isUtf8 as isUtf8Bytes } from 'node:buffer';
 import crypto from 'node:crypto';
 import fs from 'node:fs';
 import nodePath from 'node:path';
@@ -74,7 +74,6 @@ export interface FilePlatform {
   readonly createSha256: () => Hash;
   /** Cheaper than `createSha256` for small inputs. */
   readonly sha256Of: (bytes: Uint8Array) => string;
-  readonly isAscii: (bytes: Uint8Array) => boolean;
   readonly isUtf8: (bytes: Uint8Array) => boolean;
   /** Lets signal handlers and timers run. */
   readonly yieldToEventLoop: () => Promise<void>;
@@ -114,7 +113,6 @@ const node: FilePlatform = {
   },
   createSha256: () => crypto.createHash('sha256'),
   sha256Of: (bytes) => crypto.hash('sha256', bytes),
-  isAscii: isAsciiBytes,
   isUtf8: isUtf8Bytes,
   yieldToEventLoop: () => setImmediate(),
 };
@@ -137,7 +135,6 @@ export const {
   system,
   createSha256,
   sha256Of,
-  isAscii,
   isUtf8,
   yieldToEventLoop,
 } = node;

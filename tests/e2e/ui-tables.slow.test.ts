@@ -24,7 +24,7 @@ describeRealGridUi('tables and batches', (ui) => {
       return readFile(await file.path(), 'utf8');
     }
 
-    const buffer = Buffer.from('id;Text\r\n+1;M\xfcller\r\n2;slow\r\n', 'latin1');
+    const buffer = Buffer.from('\ufeffid;Text\r\n+1;Müller\r\n2;slow\r\n');
     await page.getByLabel('Files to add').setInputFiles({ name: 'tickets.csv', mimeType: 'text/csv', buffer });
     await page.getByLabel('Prompt', { exact: true }).fill('{Txet}');
     await button('Run').click();

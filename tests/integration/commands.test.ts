@@ -341,10 +341,10 @@ it('runs one command with few modules and requests, and without `fetch`', async 
   ]);
 });
 
-it('keeps the spelling of numbers and the characters of Windows-1252', async () => {
+it('keeps the spelling of numbers, and guesses no encoding', async () => {
   const { folder, corpgrid } = await userFolder(grid, { 'rows.jsonl': '{"n":[1.50,12345678901234567890]}\n' });
   await writeFile(path.join(folder, 'rows.csv'), 'price\n5 \x80\n', 'latin1');
-  expect((await corpgrid('run', '--csv', 'rows.csv', '--', 'echo', '{price}')).stdout).toBe('5 €\n');
+  expect((await corpgrid('run', '--csv', 'rows.csv', '--', 'echo', '{price}')).stderr).toContain('line 2 of rows.csv is not UTF-8');
   const table = await corpgrid('run', '--jsonl', 'rows.jsonl', '--table', '-', '--', 'printf', '\\173"got":%s,"rate":0.10\\175', '{n}');
   expect(table.stdout, table.stderr).toContain('"[1.50,12345678901234567890]",0.10');
 });

@@ -196,7 +196,7 @@ async function readRequests(file: string): Promise<{ readonly content: Blob; rea
   const parts: Blob[] = [];
   let size = 0;
   let first: string | undefined;
-  for await (const lines of readLines({ name: file, bytes: createReadStream(file), warn: (text) => note(`warning: ${text}`) })) {
+  for await (const lines of readLines({ name: file, bytes: createReadStream(file) })) {
     first ??= lines.find((line) => line.trim() !== '');
     const part = new Blob([lines.join('\n'), '\n']);
     parts.push(part);

@@ -72,9 +72,7 @@ async function readAnswers(file: string | null): Promise<StoredAnswers> {
   const answers = new Map<string, StoredAnswer>();
   let head: Head | undefined;
   try {
-    for await (const lines of file === null || !existsSync(file)
-      ? []
-      : readLines({ name: file, bytes: createReadStream(file), warn() {} })) {
+    for await (const lines of file === null || !existsSync(file) ? [] : readLines({ name: file, bytes: createReadStream(file) })) {
       head ??= JSON.parse(lines.shift() ?? '') as typeof head;
       for (const line of lines) {
         const [id, text, origin] = JSON.parse(line) as [string, string, number];

@@ -74,7 +74,7 @@ export async function readFileRows(packing: Packing, given: readonly string[]): 
     try {
       if (size > MAX_BATCH_LINE_BYTES) throw new GridError('TOO_LARGE', `the file is larger than ${sizeText(MAX_BATCH_LINE_BYTES)}`);
       const bytes = await joinChunks(readChunks(location));
-      const source = { name: file, bytes: [bytes], warn: (text: string) => void packing.warnings.push(text) };
+      const source = { name: file, bytes: [bytes] };
       // The reader of tables would refuse a document that starts with a code block.
       const isPlain = isUtf8(bytes) && !bytes.includes(0) && !/^(%PDF-|\{\\rtf)/.test(bytes.toString('latin1', 0, 5));
       const text = isPlain ? new TextDecoder().decode(bytes) : (await readWhole(source)).lines.join('');

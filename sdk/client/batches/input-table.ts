@@ -9,7 +9,7 @@ import { columnNameOf, linesOf, usedWidthOf } from '../pack/csv-layout.ts';
 import { checkWidth, checkRecord, type CsvRecord, delimiterOf, headerOf, readRecords } from '../pack/csv-table.ts';
 import { parseLine } from '../pack/jsonl-table.ts';
 import type { Packing } from '../pack/packing.ts';
-import { lineError, MAX_LINE_BYTES, readWhole, type TextSource, type WholeText } from '../pack/read-lines.ts';
+import { lineError, MAX_LINE_BYTES, readWhole, type RowSource, type WholeText } from '../pack/read-lines.ts';
 import { readFileRows } from './file-rows.ts';
 import type { InputRow } from './input-row.ts';
 
@@ -46,7 +46,7 @@ export async function readInputTable(packing: Packing, { csv, jsonl, each }: Tab
 }
 
 /** Reads a local file into memory. `flag` has named it. */
-export async function sourceOf(packing: Packing, name: string, flag: string): Promise<TextSource> {
+export async function sourceOf(packing: Packing, name: string, flag: string): Promise<RowSource> {
   const location = path.resolve(packing.folder, name);
   packing.locations.push(location);
   const bytes = await joinChunks(readChunks(location)).catch((error: unknown) =>
@@ -55,9 +55,9 @@ export async function sourceOf(packing: Packing, name: string, flag: string): Pr
   return { name, bytes: [bytes], warn: (text) => void packing.warnings.push(text) };
 }
 
-async function readCsv(source: TextSource, wanted: readonly string[]): Promise<InputTable> {
+async function readCsv(source: RowSource, wanted: readonly string[]): Promise<InputTable> {
   const silent = { ...source, warn() {} };
-  const { lines, encoding } = await readWhole(silent);
+  const { lines, encoding } = await readWhole(source);
   const all: CsvRecord[] = [];
   for await (const some of readRecords(source, wanted, MAX_LINE_BYTES)) for (const record of some) all.push(record);
   // Spreadsheets export the empty rows below a table if those have a format.
@@ -95,7 +95,7 @@ async function readCsv(source: TextSource, wanted: readonly string[]): Promise<I
   return { names, columns: names, rows, csv: { head, delimiter, lineEnd, encoding } };
 }
 
-async function readJsonl(source: TextSource): Promise<InputTable> {
+async function readJsonl(source: RowSource): Promise<InputTable> {
   const fields = new Set<string>();
   const rows = (await readWhole(source)).lines.flatMap((line, at) => {
     const text = line.trim();

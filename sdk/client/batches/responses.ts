@@ -77,7 +77,7 @@ export async function* linesOfFile<Line>(api: Pick<GridApi, 'openFile'>, id: str
   async function* bytes(): AsyncGenerator<Uint8Array> {
     for (let next = await read(); next?.done === false; next = await read()) yield next.value;
   }
-  for await (const lines of readLines({ name: id, bytes: bytes(), warn() {} }))
+  for await (const lines of readLines({ name: id, bytes: bytes() }))
     for (const line of lines) if (line.trim() !== '') yield JSON.parse(line) as Line;
 }
 

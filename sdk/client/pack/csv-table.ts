@@ -8,7 +8,7 @@ import { counted, sizeText } from './amounts.ts';
 import { columnNameOf, type CsvLayout, usedWidthOf, layoutOf, linesOf } from './csv-layout.ts';
 import { CsvReview } from './csv-review.ts';
 import type { Packing } from './packing.ts';
-import { lineError, readLines, type TextSource } from './read-lines.ts';
+import { lineError, readLines, type RowSource } from './read-lines.ts';
 import type { ReadRows, RowSink } from './table-writer.ts';
 
 const SAMPLE_LINES = 200;
@@ -32,7 +32,7 @@ interface Header extends CsvRecord {
 }
 
 /** One shard for each row, with every column as a value. `wanted` are the job's placeholders, which help to find the header. */
-export async function readCsv(packing: Packing, source: TextSource, wanted: readonly string[], table: RowSink): Promise<ReadRows> {
+export async function readCsv(packing: Packing, source: RowSource, wanted: readonly string[], table: RowSink): Promise<ReadRows> {
   const { name, warn } = source;
   let header: Header | undefined;
   let review: CsvReview | undefined;
@@ -86,12 +86,12 @@ export function checkRecord({ line, cells }: CsvRecord, header: Header, name: st
   return values;
 }
 
-export function checkWidth({ line, cells }: CsvRecord, { name }: TextSource): void {
+export function checkWidth({ line, cells }: CsvRecord, { name }: RowSource): void {
   const width = usedWidthOf(cells);
   if (width > MAX_COLUMNS) throw lineError(name, line, `has ${width} columns; the limit is ${MAX_COLUMNS}`, 'remove unused columns');
 }
 
-export function headerOf(record: CsvRecord, source: TextSource, wanted: readonly string[]): Header {
+export function headerOf(record: CsvRecord, source: RowSource, wanted: readonly string[]): Header {
   checkWidth(record, source);
   const { line, cells } = record;
   const refuse = (problem: string, fix: string): GridError => lineError(source.name, line, problem, fix);
@@ -111,11 +111,7 @@ export function headerOf(record: CsvRecord, source: TextSource, wanted: readonly
 }
 
 /** Yields the records from the header on, in batches. */
-export async function* readRecords(
-  source: TextSource,
-  wanted: readonly string[],
-  maxRowBytes = MAX_ROW_BYTES,
-): AsyncGenerator<CsvRecord[]> {
+export async function* readRecords(source: RowSource, wanted: readonly string[], maxRowBytes = MAX_ROW_BYTES): AsyncGenerator<CsvRecord[]> {
   const batches = readLines(source);
   try {
     let sample: string[] = [];

@@ -12,7 +12,7 @@ import { withRealParent } from './find-inputs.ts';
 import { REASONS } from './left-out.ts';
 import { OWN_STDIN, ownInput } from './pack-stdin.ts';
 import { atField, type Packing } from './packing.ts';
-import type { TextSource } from './read-lines.ts';
+import type { RowSource } from './read-lines.ts';
 import { listShardFolders } from './shard-folders.ts';
 import type * as Matches from './sources/find-matches.ts';
 import { ProductTable } from './sources/product-table.ts';
@@ -166,7 +166,7 @@ class RowList extends TableWriter {
   }
 }
 
-function textOf(packing: Packing, { format, name }: RowFile): TextSource {
+function textOf(packing: Packing, { format, name }: RowFile): RowSource {
   const field = `shards.${format}`;
   const warn = (text: string): void => void packing.warnings.push(text);
   if (format === 'lines' && name === OWN_STDIN) return { name: 'the standard input', bytes: ownInput(packing, field), warn };

@@ -34,7 +34,7 @@ export async function fileRowsOf(
   const rows: TableRow[] = [];
   if (table?.placeFiles !== true) return rows;
   const bytes = bytesOf(await client.jobInput(job, table.object.sha256), signal);
-  for await (const lines of readLines({ name: 'the shard table', bytes, warn() {} }))
+  for await (const lines of readLines({ name: 'the shard table', bytes }))
     for (const line of lines) rows.push(TableRow.parse(JSON.parse(line)));
   return rows;
 }

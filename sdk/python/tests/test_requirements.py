@@ -16,11 +16,17 @@ def in_folder(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.chdir(tmp_path)
 
 
-@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16", "utf-16-le", "utf-16-be", "cp1252"])
+@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16", "utf-16-le", "utf-16-be"])
 @pytest.mark.parametrize("name", ["requirements.in", "PINS.TXT"])
 def test_a_file_is_read_in_every_encoding(name: str, encoding: str) -> None:
     Path(name).write_bytes(TEXT.encode(encoding))
     assert read_pip([name, "discord.py"]).packages == ["six==1.16", "numpy >=1, <2", "discord.py"]
+
+
+def test_no_other_encoding_is_guessed() -> None:
+    Path("old.txt").write_bytes("./Łódź".encode("cp1250"))
+    with pytest.raises(GridError, match="not text in UTF-8"):
+        read_pip(["old.txt"])
 
 
 def test_included_files_constraints_and_hashes_are_kept() -> None:

@@ -117,7 +117,6 @@ const browser: FilePlatform = {
   },
   createSha256: () => hashOf(sha256.create()),
   sha256Of: (bytes) => bytesToHex(sha256(bytes)),
-  isAscii: (bytes) => bytes.every((byte) => byte < 0x80),
   isUtf8(bytes) {
     try {
       new TextDecoder('utf-8', { fatal: true }).decode(bytes);
@@ -148,7 +147,6 @@ export const {
   system,
   createSha256,
   sha256Of,
-  isAscii,
   isUtf8,
   yieldToEventLoop,
 } = browser;

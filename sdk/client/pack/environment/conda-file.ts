@@ -60,7 +60,7 @@ export async function readCondaFile(files: PackageFiles, name: string): Promise<
   const source = await files.source(name);
   const value = await readJobFile(source, { verbatimFields: ['variables'], ifEmpty: 'list the packages under `dependencies`' });
   const { channels, dependencies, variables } = parsed(CondaFile, value, name);
-  warnOfUnknown(value, ['name', 'prefix', 'channels', 'dependencies', 'variables'], name, source.warn);
+  warnOfUnknown(value, ['name', 'prefix', 'channels', 'dependencies', 'variables'], name, (text) => files.warn(text));
   return {
     conda: dependencies.flatMap((each) => (typeof each === 'string' ? condaPackage(each, name) : [])),
     channels: condaChannels(channels ?? [], name),

@@ -40,20 +40,20 @@ export class PackageFiles {
       throw this.#packing.unreadable(name, this.#field, cause);
     }
     this.#packing.packageFiles.add(name);
-    return { name, bytes: [await readBounded(location, MAX_PACKAGE_FILE_BYTES, 'the file')], warn: (text) => this.warn(text) };
+    return { name, bytes: [await readBounded(location, MAX_PACKAGE_FILE_BYTES, 'the file')] };
   }
 
-  async lines(name: string, { isQuiet = false } = {}): Promise<string[]> {
+  async lines(name: string): Promise<string[]> {
     const source = await this.source(name);
     let all: string[] = [];
-    for await (const lines of readLines(isQuiet ? { ...source, warn: () => undefined } : source)) all = all.concat(lines);
+    for await (const lines of readLines(source)) all = all.concat(lines);
     return all;
   }
 
   /** Python reads scripts in more encodings than `lines` does, and their header is ASCII. A binary file, such as a ZIP archive, has no lines. */
   async scriptLines(name: string): Promise<string[]> {
     try {
-      return await this.lines(name, { isQuiet: true });
+      return await this.lines(name);
     } catch {
       const [bytes] = (await this.source(name)).bytes;
       return bytes.includes(0) ? [] : new TextDecoder().decode(bytes).split(/\r\n?|\n/);

@@ -7,7 +7,7 @@ import { GridError } from '#runtime/errors.ts';
 import { counted, sizeText } from '../amounts.ts';
 import { readJsonl } from '../jsonl-table.ts';
 import type { Packing } from '../packing.ts';
-import { lineError, readLines, type TextSource } from '../read-lines.ts';
+import { lineError, readLines, type RowSource } from '../read-lines.ts';
 import { type ReadRows, type RowSink, TableWriter } from '../table-writer.ts';
 
 /** The shard sources that are text files with a row for each shard. */
@@ -28,7 +28,7 @@ export function rowFilesOf(shards: object): RowFile[] {
   return ROW_FORMATS.flatMap((format) => (names[format] === undefined ? [] : { format, name: names[format] }));
 }
 
-export async function readRows(packing: Packing, job: Job, format: RowFormat, source: TextSource, table: RowSink): Promise<ReadRows> {
+export async function readRows(packing: Packing, job: Job, format: RowFormat, source: RowSource, table: RowSink): Promise<ReadRows> {
   if (format === 'lines') return readList(packing, source, table);
   const used = [...new Set(templatesOf(job).flatMap(placeholdersIn))];
   const wanted = used.filter((name) => name !== 'shard' && name !== 'shards');
@@ -52,7 +52,7 @@ export async function packRowFile(
   packing: Packing,
   job: Job,
   format: RowFormat,
-  source: TextSource,
+  source: RowSource,
 ): Promise<ReadRows & { readonly table: ShardTable }> {
   const writer = new TableWriter(packing, source.name);
   const read = await readRows(packing, job, format, source, writer);
@@ -61,7 +61,7 @@ export async function packRowFile(
 }
 
 /** One row for each line that is not blank, as with xargs. The line is the value as it was typed. */
-async function readList(packing: Packing, source: TextSource, table: RowSink): Promise<ReadRows> {
+async function readList(packing: Packing, source: RowSource, table: RowSink): Promise<ReadRows> {
   let line = 0;
   for await (const lines of readLines(source)) {
     for (const text of lines) {

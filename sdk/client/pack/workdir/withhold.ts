@@ -82,7 +82,9 @@ async function secretsAmong(packing: Packing, files: readonly FoundFile[]): Prom
 async function hasWebhook(location: string): Promise<boolean> {
   // Parsing is slow. UTF-16 has zeros between the letters.
   if (ifPossible(() => readText(location).replaceAll('\0', '').includes('notify')) !== true) return false;
-  const source = { name: location, bytes: [await readBounded(location, Infinity, location)], warn() {} };
+  const bytes = await readBounded(location, Infinity, location);
+  // The file holds the credential even if a letter of another encoding keeps it from running.
+  const source = { name: location, bytes: [bytes.includes(0) ? bytes : Buffer.from(readText(location))] };
   const value = await (await import('../read-job-file.ts')).readJobFile(source).catch(() => null);
   const { data: pipeline } = JobsFile.safeParse(value);
   const parts = [JobFile.safeParse(value).data, pipeline, ...Object.values(pipeline?.jobs ?? {})];

@@ -117,9 +117,9 @@ it.each([
   expect((await batches('results', 'cut', '--out', await temporaryFolder('batch'))).code).toBe(code);
 });
 
-it('a request file in Windows-1252 is sent as UTF-8, and an invalid line is reported with its field', async () => {
+it('a request file in UTF-16 is sent as UTF-8, and an invalid line is reported with its field', async () => {
   const file = path.join(await temporaryFolder('batch'), 'requests.jsonl');
-  await writeFile(file, Buffer.from('{"custom_id":"K\xf6ln \x80"}\r\n', 'latin1'));
+  await writeFile(file, Buffer.from('\ufeff{"custom_id":"Köln €"}\r\n', 'utf16le'));
   const errors = { data: [{ line: 1, param: 'method', message: 'required' }] };
   const failed = { id: 'b', status: 'failed', request_counts: { total: 0, completed: 0, failed: 0 }, errors };
   const reply = json({ ...failed, output_file_id: null, error_file_id: null });

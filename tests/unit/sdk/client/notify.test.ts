@@ -34,9 +34,10 @@ it('leaves every job file with a webhook’s URL out of the working directory of
   const steps = JSON.stringify({ version: 1, jobs: { a: { run: 'a', notify: [{ to: 'https://chat.test/TOKEN' }] } } });
   const folder = await folderWith({ ...kept, 'job.yaml': job, 'night/steps.json': steps });
   await writeFile(path.join(folder, 'windows.yml'), `\ufeff${job}`, 'utf16le');
+  await writeFile(path.join(folder, 'old.yml'), `# Zürich\n${job}`, 'latin1');
   const command = await packJob(jobOfFlags(['true'], {}).job, folder, randomUUID());
   onTestFinished(() => command.close());
-  expect(command.leftOut.map((each) => each.path)).toEqual(['job.yaml', 'night/steps.json', 'windows.yml']);
+  expect(command.leftOut.map((each) => each.path)).toEqual(['job.yaml', 'night/steps.json', 'old.yml', 'windows.yml']);
   expect(await bundlesOf(command)).toMatchObject([kept]);
 });
 

@@ -24,8 +24,7 @@ export async function* chunksOf(blob: Blob): AsyncGenerator<Uint8Array> {
 }
 
 export async function* rowsIn(bytes: AsyncIterable<Uint8Array>): AsyncGenerator<TableRow> {
-  for await (const lines of readLines({ name: 'the shard table', bytes, warn() {} }))
-    for (const line of lines) yield JSON.parse(line) as TableRow;
+  for await (const lines of readLines({ name: 'the shard table', bytes })) for (const line of lines) yield JSON.parse(line) as TableRow;
 }
 
 /** Finds the bytes of files and file sets by their hash: among the added files, or in the objects of the earlier job. */

@@ -64,7 +64,7 @@ def read_pip(given: str | Iterable[str] | None) -> Requirements:
 
 
 def _lines(file: Path) -> list[str]:
-    """UTF-8 and UTF-16, each with or without a byte order mark, and Windows-1252."""
+    """UTF-8 and UTF-16, each with or without a byte order mark."""
     if re.search(r"(^|/)[A-Za-z][\w+.-]+:/", file.as_posix()):
         raise ValueError("pip: a URL is not a local path. Download the requirements file first.")
     try:
@@ -74,19 +74,15 @@ def _lines(file: Path) -> list[str]:
         missing.errno, missing.strerror, missing.filename = error.errno, error.strerror, error.filename
         raise missing from None
     even, odd = data[0:512:2].count(0), data[1:512:2].count(0)
-    encodings = ["utf-8", "cp1252"]
+    encoding = "utf-8"
     if data[:2] in (b"\xff\xfe", b"\xfe\xff"):
-        encodings = ["utf-16"]
+        encoding = "utf-16"
     elif max(even, odd) > max(1, min(len(data), 512) / 16, 4 * min(even, odd)):
-        encodings = ["utf-16-le" if odd > even else "utf-16-be"]
-    for encoding in encodings:
-        try:
-            text = data.decode(encoding)
-        except UnicodeDecodeError:
-            continue
-        if "\0" not in text:
-            return [line.lstrip("\ufeff") for line in re.split(r"\r\n|\r|\n", text.removesuffix("\x1a"))]
-    raise _bad(f"{file} is not text in UTF-8, UTF-16 or Windows-1252", _AS_UTF8)
+        encoding = "utf-16-le" if odd > even else "utf-16-be"
+    text = data.decode(encoding, "replace")
+    if "\0" in text or "\ufffd" in text:
+        raise _bad(f"{file} is not text in UTF-8 or UTF-16", _AS_UTF8)
+    return [line.lstrip("\ufeff") for line in re.split(r"\r\n|\r|\n", text.removesuffix("\x1a"))]
 
 
 def _read_file(file: Path, found: Requirements, target: list[str], depth: int) -> None:

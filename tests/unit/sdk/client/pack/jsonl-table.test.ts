@@ -42,8 +42,8 @@ describe('JSONL lines', () => {
     expect(await inputsOf({ run: 'serve', worker: {} })).toEqual(['1', '2']);
   });
 
-  it('may be Windows-1252', async () => {
-    const job = await pack(Buffer.from('{"id":"Z\xfcrich"}\n', 'latin1'));
+  it('may be UTF-16', async () => {
+    const job = await pack(Buffer.from('\ufeff{"id":"Zürich"}\n', 'utf16le'));
     expect(await rowsOf(job)).toMatchObject([{ values: ['Zürich'], input: '{"id":"Zürich"}\n' }]);
   });
 

@@ -55,11 +55,9 @@ describe('aliases', () => {
 });
 
 describe('a job file', () => {
-  it('may be UTF-16 with CR line ends, or Windows-1252', async () => {
+  it('may be UTF-16 with CR line ends', async () => {
     const utf16 = await pack(Buffer.from('\ufeffversion: 1\rname: Zürich\rrun: |\r  echo a\r  echo b\r', 'utf16le'));
     expect(utf16).toMatchObject({ spec: { name: 'Zürich', run: 'echo a\necho b\n' }, warnings: [] });
-    const western = await pack(Buffer.from('version: 1\nname: Z\xfcrich\nrun: date\n', 'latin1'));
-    expect(western).toMatchObject({ spec: { name: 'Zürich' }, warnings: [expect.stringContaining('read as Windows-1252')] });
   });
 
   it('cannot put a line break on the terminal with its name', async () => {
