@@ -25,12 +25,14 @@ const DEVELOPMENT = ['scripts', 'tests', 'bench'];
 
 const inside = (folders) => `^(${folders.join('|')})/`;
 const PROTOCOL = '^actors/.*\\.protocol\\.ts$';
+/** Data of runtime/secrets/, which a wheel can have only in its own folder. */
+const SHARED_PATTERNS = '^sdk/python/src/corpgrid/file_patterns\\.json$';
 const SHARED_BY_ACTORS = '^actors/[^/]+$';
 
 /** The code that packs and submits a job, which also runs in the web UI. ui/vite.config.ts replaces the modules that need Node. */
 const BROWSER_PACKING = [
-  '^sdk/client/(batches/|file-rules/|pack/|run-flags/|(job-facts|pack-job|submit-job|upload-(all|batch|object))\\.ts$)',
-  '^runtime/chunks/',
+  '^sdk/client/(batches/|pack/|run-flags/|(job-facts|pack-job|submit-job|upload-(all|batch|object))\\.ts$)',
+  '^runtime/(chunks|secrets)/',
   '^runtime/files/(executable|file-entry|file-platform|file-set|file-set-disk|file-set-parts|glob|relative-path|scan-cache|small-files|spool)\\.ts$',
 ];
 
@@ -38,7 +40,7 @@ const layers = Object.entries(MAY_IMPORT).map(([name, allowed]) => ({
   name: `${name}-imports`,
   comment: `${name}/ may import ${[name, ...allowed].join(', ')}.`,
   from: { path: inside([name]) },
-  to: { path: inside([...Object.keys(MAY_IMPORT), ...DEVELOPMENT]), pathNot: inside([name, ...allowed]) },
+  to: { path: inside([...Object.keys(MAY_IMPORT), ...DEVELOPMENT]), pathNot: [inside([name, ...allowed]), SHARED_PATTERNS] },
 }));
 
 /** One rule for each folder of a module. All of them may import the files that match `exempt`. */

@@ -48,8 +48,10 @@ export const Capture = z.object({
   inputBytes: z.number().int().nonnegative().optional(),
   /** The client has a controlling terminal, so a shard can open /dev/tty. */
   hasTerminal: z.literal(true).optional(),
-  /** The hash of the files' times if the command reads them, or of their order for a build tool. */
+  /** For `cache`: the hash of the files' times if the command reads them, or of their order for a build tool. */
   times: ObjectRef.shape.sha256.optional(),
+  /** The command compares times, and on the user's machine no file is from the future. */
+  needsClock: z.literal(true).optional(),
   /** The absolute path of the working directory. */
   workdir: OwnPath,
   /** For /etc/passwd. */
@@ -63,8 +65,6 @@ export const Capture = z.object({
   enteredPath: OwnPath.optional(),
   /** The user's variables. Without a `scope`, only those that a job's `env` cannot have, such as exported shell functions. */
   variables: z.array(z.tuple([z.string().regex(/^[^=\0]+$/), z.string().regex(/^[^\0]*$/)])).optional(),
-  /** The secret-looking variables of the job's own `env`. No file from outside the working directory returns with their values. */
-  credentials: z.array(z.string()).optional(),
   /** The major version of the captured CUDA runtime, in a job with GPUs. */
   cuda: z.number().int().optional(),
   /** The output patterns below `OUTER_OUTPUTS` stand for absolute paths. */

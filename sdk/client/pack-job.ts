@@ -28,12 +28,12 @@ import { packBundles } from './pack/pack-bundles.ts';
 import type { PackedModules } from './pack/pack-module.ts';
 import { findShards } from './pack/pack-shards.ts';
 import { packStdin } from './pack/pack-stdin.ts';
-import { checkWithoutTimes, packTimes } from './pack/pack-times.ts';
+import { packTimes, tooManyTimes } from './pack/pack-times.ts';
 import type { PackedObject } from './pack/packed-object.ts';
 import { type PackedPart, Packing, type PackOptions, withPath } from './pack/packing.ts';
 import { type JobOrigin, originOf } from './pack/job-origin.ts';
 import { readBounded } from './pack/read-bounded.ts';
-import { recordRoles } from './file-rules/record-roles.ts';
+import { recordRoles } from './pack/environment/record-roles.ts';
 import { optionsOfSteps } from './pack/step-options.ts';
 import { checkPlaceholders } from './pack/sources/check-placeholders.ts';
 import { rowFilesOf } from './pack/sources/row-files.ts';
@@ -284,7 +284,7 @@ async function packWork(given: JobFile, { folder, id, idOf, overrides, options, 
     const captured = await capture?.complete(checked(JobSpec, draft), shardFiles);
     // Without their times, captured build results would look up to date.
     const takesTimes = takesFileTimes(job) || captureIn(captured?.changes.env) !== undefined;
-    const times = takesTimes ? packTimes(packing) : undefined;
+    const times = takesTimes ? packTimes(packing, true) : undefined;
     const packed = {
       ...draft,
       ...captured?.changes,
@@ -295,7 +295,8 @@ async function packWork(given: JobFile, { folder, id, idOf, overrides, options, 
     if (options.withEarlier !== undefined) checkPlaceholders(packing, job, spec.shards);
     const commandWarnings =
       options.withEarlier === undefined ? reviewCommand(packing, { ...job, ...environment?.changes }, source.files) : [];
-    const lacksTimes = takesTimes && times === undefined && checkWithoutTimes(packing);
+    const lacksTimes = takesTimes && times === undefined && packing.times.size > 0;
+    if (lacksTimes && packing.timeReader !== undefined) throw tooManyTimes(packing);
     const objects = new Map(packing.parts.flatMap((part) => part.objects).map((object) => [object.ref.sha256, object]));
     return {
       id,

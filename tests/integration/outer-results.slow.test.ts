@@ -121,22 +121,27 @@ it.for([
 });
 
 it('fails for a result that holds a credential, but not for one with an ordinary setting', async () => {
-  const { shell } = await capturedHome({ 'project/go.sh': 'echo $DB_PASS $MAX_TOKENS $SORT_KEY > /tmp/cg-out' }, grid);
+  const { shell } = await capturedHome({ 'project/go.sh': 'echo $DB_PASS $MAX_TOKENS $SORT_KEY $USE_AUTH > /tmp/cg-out' }, grid);
   const ran = await shell('corpgrid run --env DB_PASS=made-up-4711 -- sh go.sh');
   expect([ran.code, ran.stderr]).toEqual([1, expect.stringContaining('"/tmp/cg-out" holds a credential')]);
   expect((await shell('grep -rs made-up results')).stdout).toBe('');
-  const plain = await shell(`corpgrid run --env MAX_TOKENS=4096 --env SORT_KEY=customer_id -- sh go.sh; ${LIST}`);
-  expect(plain, plain.stderr).toMatchObject({ code: 0, stdout: '/tmp/cg-out:4096 customer_id\n' });
+  const plain = await shell(`corpgrid run --env MAX_TOKENS=4096 --env SORT_KEY=customer_id --env USE_AUTH=true -- sh go.sh; ${LIST}`);
+  expect(plain, plain.stderr).toMatchObject({ code: 0, stdout: '/tmp/cg-out:4096 customer_id true\n' });
 });
 
 it.for(['--secret MY_TOKEN', '--env MY_TOKEN'])('returns no credential of %s', async (flag) => {
   await grid.corpgrid('devices', 'set', 'desk', '--trusted', 'on');
   // A trusted device would decide the quorum of a later test alone.
   onTestFinished(async () => void (await grid.corpgrid('devices', 'set', 'desk', '--trusted', 'off')));
-  const keys = 'echo $MY_TOKEN | base64 -d > /tmp/cg-key; echo $MY_TOKEN | rev > /tmp/cg-own; chmod 600 /tmp/cg-own';
+  const keys =
+    'echo $MY_TOKEN | base64 -d > /tmp/cg-key; echo DB_PASSWORD=$((47 * 11))x > /tmp/cg.env; . /tmp/cg.env; echo $MY_TOKEN | rev > /tmp/cg-own; chmod 600 /tmp/cg-own';
   const script = `echo $MY_TOKEN > ~/.netrc; ${keys}; echo 1 > /tmp/cg-out; wc /tmp/cg-key /tmp/cg-own /tmp/cg-out`;
   const before = 'export MY_TOKEN=$(echo made-up-value-4711 | base64); printf $MY_TOKEN | corpgrid secrets set MY_TOKEN >&2';
   expect((await run(script, flag, before)).stdout).toBe('/tmp/cg-out:1\n');
+});
+
+it('returns no key that a job without credentials keeps in a hidden folder', async () => {
+  expect((await run('mkdir -m 700 ~/.gnupg; echo 1 > ~/.gnupg/sub; echo 1 > /tmp/cg-out')).stdout).toBe('/tmp/cg-out:1\n');
 });
 
 it('downloads them beside --apply', async () => {

@@ -78,8 +78,8 @@ function newestOf({ entries, timeOf }: Layer): { readonly path: string; readonly
 export function machineDifference(command: PreparedProcess, now: number): string | number {
   const locale = missingLocale(command);
   if (locale !== undefined) return `its machine lacks the locale ${locale}: install it there, or name C.UTF-8`;
-  if (localViewIn(command.env)?.times === undefined) return 0;
+  if (localViewIn(command.env)?.needsClock !== true) return 0;
   const [future] = command.layers.map(newestOf).sort((a, b) => b.ms - a.ms);
   if (future === undefined || future.ms - now <= MAX_CLOCK_WAIT_MS) return Math.max(0, (future?.ms ?? 0) - now);
-  return `${future.path} is ${Math.round((future.ms - now) / 1000)} s newer than the clock of its machine, so files that the command writes would look older: correct the clocks, or the time of the file`;
+  return `${future.path} is ${Math.round((future.ms - now) / 1000)} s newer than the clock of its machine, so files that the command writes would look older: correct the clock of that machine, or your own`;
 }

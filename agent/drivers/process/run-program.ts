@@ -151,8 +151,9 @@ async function outcomeOf(ran: FinishedRun, borrowed: BorrowedSandbox, { request,
     return isOomVictim(end, borrowed.oomKills) ? failed(OOM_REASON, true) : failed(exitFailure(end, quotable, limits, hintContext));
   }
   // A script without `set -e` carries on after a step that the sandbox has broken.
-  const limit = request.process?.session ? undefined : ((own && ownLimitIn(ran.stderr, true)) ?? architectureLimitIn(end, ran.stderr));
-  const problem = limit ?? (await collectAll(borrowed, request, ran));
+  const limit = (own && ownLimitIn(ran.stderr, true)) ?? architectureLimitIn(end, ran.stderr);
+  if (limit !== undefined && request.process?.session !== undefined) noteWriterFor(request)(`warning: ${limit}`);
+  const problem = (request.process?.session ? undefined : limit) ?? (await collectAll(borrowed, request, ran));
   if (problem !== null) return keepStdout(ran, request).then(() => failed(problem));
   const { process, outputPath, attachmentPath = '' } = request;
   const changes = process?.collectChanges && lstatSync(attachmentPath, { throwIfNoEntry: false });

@@ -3,7 +3,7 @@ import { joinChunks } from '#runtime/chunks/fixed-parts.ts';
 import { GridError, ifPossible } from '#runtime/errors.ts';
 import { isUtf8, path, readChunks, realpathSync, system } from '#runtime/files/file-platform.ts';
 
-import { isSecretFile } from '../file-rules/secrets.ts';
+import { isSecretFile } from '#runtime/secrets/looks-secret.ts';
 import { sizeText } from '../pack/amounts.ts';
 import { placeOf } from '../pack/find-inputs.ts';
 import { type LeftOut, REASONS, TOOL_FILE, unreadableReason } from '../pack/left-out.ts';

@@ -233,7 +233,7 @@ export class JobCapture {
     const { packing, job, spec, view } = files.base;
     const { length } = packing.parts;
     const { environment: _environment, ...changes } = await this.#adopt(files);
-    const times = takesFileTimes(job) || view.scope === undefined ? packTimes(packing) : undefined;
+    const times = takesFileTimes(job) || view.scope === undefined ? packTimes(packing, packing.timeReader === undefined) : undefined;
     const input = packing.parts.slice(0, length).flatMap(({ objects }) => objects.filter(({ ref }) => ref === this.#stdin));
     const env = withTimes(packing, { cache: spec.cache, env: changes.env }, times?.ref);
     return {

@@ -9,8 +9,8 @@ import { VariableName } from '#contract/jobs/process-fields.ts';
 import { GridError, ifPossible } from '#runtime/errors.ts';
 import { CACHE_FOLDER, ROOT } from '#runtime/programs/locations.js';
 
-import { isSecretVariable } from '../file-rules/secrets.ts';
-import { sharedPattern } from '../file-rules/patterns.ts';
+import { isSecretVariable } from '#runtime/secrets/looks-secret.ts';
+import { sharedPattern } from '#runtime/secrets/patterns.ts';
 import { searchedFolders, type Variables } from '../installed/locate-program.ts';
 import type { PackedEnvironment } from '../pack/environment/packed-environment.ts';
 import { repositoryOf } from '../pack/git-ignore.ts';
@@ -165,7 +165,6 @@ export function userSettings(workdir: string, job: FileWork, local: Variables, s
   const foreign =
     process.platform === 'linux' ? [] : shared.filter(([name, value]) => !/^(PATH|SHELL)$/.test(name) && namesOuterPath(value, place));
   const indexes = Object.keys(local).filter((name) => ARRAY_INDEX.test(name) && !(name in env));
-  const credentials = Object.entries(env).flatMap(([name, value]) => (isSecretVariable(name, value) ? name : []));
   const { TMPDIR = '' } = local;
   const ownTmp = /^(\/tmp\/*)?$/.test(TMPDIR) || 'TMPDIR' in env ? undefined : TMPDIR;
   const reasons = [
@@ -180,7 +179,6 @@ export function userSettings(workdir: string, job: FileWork, local: Variables, s
       ...place,
       ...(files && { settingFiles: [files.ref.sha256, files.ref.size] }),
       ...(shared.length > 0 && { variables: shared }),
-      ...(credentials.length > 0 && { credentials }),
     },
     variables: Object.fromEntries(sent.filter(isInEnv)),
     withheld: [...new Set([...secret, ...changing, ...tooLarge, ...indexes, ...foreign.map(([name]) => name)])],

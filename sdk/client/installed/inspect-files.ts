@@ -4,7 +4,7 @@ import path from 'node:path';
 
 import { GridError, ifPossible } from '#runtime/errors.ts';
 
-import { isSecretFile, startOf } from '../file-rules/secrets.ts';
+import { isSecretFile, startOf } from '#runtime/secrets/looks-secret.ts';
 import type { Packing } from '../pack/packing.ts';
 import { Scan } from '../pack/scan/scan.ts';
 import type { FoundFile } from '../pack/walk-files.ts';

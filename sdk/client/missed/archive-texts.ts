@@ -8,7 +8,7 @@ import { MIB } from '#contract/primitives.ts';
 const SCRIPT = /\.(py|[cm]?js|rb|sh|R|clj|groovy)$/;
 const SETTINGS = /\.(properties|ya?ml|toml|ini|conf|xml)$|(^|\/)[^/]*(config|settings)[^/]*\.json$/;
 /** A larger member of that name is data. */
-const MAX_SETTINGS_BYTES = 16 * MIB;
+const MAX_BYTES = { settings: 16 * MIB, code: 256 * MIB };
 
 type Members = AsyncGenerator<[name: string, text: string]>;
 
@@ -32,5 +32,5 @@ export async function* archiveTexts(file: string): Members {
   // A jar may have the code of all its dependencies, which name variables that the program does not need.
   const isOwn = (name: string): boolean => /^(BOOT|WEB)-INF\/classes\//.test(name) || (main ? name.startsWith(main) : !name.includes('/'));
   const isCode = (name: string): boolean => (name.endsWith('.class') ? isOwn(name) : SCRIPT.test(name) && (main === '' || isOwn(name)));
-  yield* membersOf(file, (name, size) => (SETTINGS.test(name) && size <= MAX_SETTINGS_BYTES) || isCode(name));
+  yield* membersOf(file, (name, size) => (SETTINGS.test(name) && size <= MAX_BYTES.settings) || (isCode(name) && size <= MAX_BYTES.code));
 }

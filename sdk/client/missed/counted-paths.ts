@@ -4,7 +4,7 @@ import path from 'node:path';
 import { isHomeCache, isOnWayOrIn, isSystemPath, surroundingsOf } from '#contract/environments/machine-paths.ts';
 import { ifPossible } from '#runtime/errors.ts';
 
-import { isSecretPath } from '../file-rules/secrets.ts';
+import { isSecretPath } from '#runtime/secrets/looks-secret.ts';
 import { pathBelow } from '../pack/find-inputs.ts';
 import type { JobOrigin } from '../pack/job-origin.ts';
 

@@ -7,7 +7,7 @@ import { shellWord } from '#runtime/os/shell-word.ts';
 import { readCaptureList } from '../capture/capture-list.ts';
 import type { Difference } from '../capture/checked-shard.ts';
 import { SecretFiles } from '../capture/secret-files.ts';
-import { isPackageFile, isSecretPath } from '../file-rules/secrets.ts';
+import { isPackageFile, isSecretPath } from '#runtime/secrets/looks-secret.ts';
 import { sharedReason } from '../installed/installation-folder.ts';
 import { pathBelow } from '../pack/find-inputs.ts';
 import type { JobOrigin } from '../pack/job-origin.ts';

@@ -7,8 +7,8 @@ import { ifPossible } from '#runtime/errors.ts';
 import { openSync } from '#runtime/files/file-platform.ts';
 import { pathProblem } from '#runtime/files/relative-path.ts';
 
-import { sharedPattern } from '../file-rules/patterns.ts';
-import { isPackageFile } from '../file-rules/secrets.ts';
+import { sharedPattern } from '#runtime/secrets/patterns.ts';
+import { isPackageFile } from '#runtime/secrets/looks-secret.ts';
 import type { JobOrigin } from '../pack/job-origin.ts';
 import type { LocalDisk, LocalFile } from './local-disk.ts';
 

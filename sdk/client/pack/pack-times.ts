@@ -11,16 +11,23 @@ import type { Packing } from './packing.ts';
 /** The times of more files would almost certainly exceed MAX_FILE_TIMES_BYTES, so their list is not built. */
 const MAX_FILES = 250_000;
 
-/** The object for a job's `fileTimes`. Undefined if it has no files, or too many. */
-export function packTimes({ times, treeFiles }: Packing): PackedObject | undefined {
+/**
+ * The object for a job's `fileTimes`. Undefined if it has no files.
+ *
+ * @param mayLack a job with too many files gets none, and is marked as not checked
+ * @throws GridError TOO_LARGE otherwise
+ */
+export function packTimes(packing: Packing, mayLack = false): PackedObject | undefined {
+  const { times, treeFiles } = packing;
   if (times.size === 0) return undefined;
-  return times.size > MAX_FILES ? undefined : listOf(times, treeFiles.flat());
+  const object = times.size > MAX_FILES ? undefined : listOf(times, treeFiles.flat());
+  if (object === undefined && !mayLack) throw tooManyTimes(packing);
+  return object;
 }
 
-/** For a job that gets no times: whether it has files. @throws GridError TOO_LARGE if its command reads their times */
-export function checkWithoutTimes({ times, timeReader }: Packing): boolean {
-  if (times.size === 0 || timeReader === undefined) return times.size > 0;
-  throw new GridError('TOO_LARGE', `the job has too many files to keep their modification times, which \`${timeReader}\` reads`, {
+export function tooManyTimes({ timeReader }: Packing): GridError {
+  const reader = timeReader === undefined ? '' : `, which \`${timeReader}\` reads`;
+  return new GridError('TOO_LARGE', `the job has too many files to keep their modification times${reader}`, {
     fix: `split it into jobs of fewer than ${MAX_FILES.toLocaleString('en')} files`,
   });
 }

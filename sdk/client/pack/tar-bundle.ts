@@ -17,7 +17,7 @@ import { linkProblem, outputPathProblem, parentsOf } from '#runtime/files/relati
 import type { Spool } from '#runtime/files/spool.ts';
 import { TarReader } from '#runtime/files/tar-reader.ts';
 
-import { isPackageSource, isSecretFile, START_BYTES, textOf } from '../file-rules/secrets.ts';
+import { isPackageSource, isSecretFile, START_BYTES, textOf } from '#runtime/secrets/looks-secret.ts';
 import { counted, sizeText } from './amounts.ts';
 import type { PlacedSet } from './pack-tree.ts';
 import type { Packing } from './packing.ts';

@@ -69,16 +69,25 @@ export class TimeOrder {
   }
 }
 
+interface PackedTimes {
+  readonly times: ReadonlyMap<string, number>;
+  readonly timeReader?: string | undefined;
+  readonly timeOrder?: TimeOrder | undefined;
+}
+
 /**
- * `cache` compares no times, so those of a command that reads them go into its settings, and for a build tool their order. The
- * agent checks its clock for such a command. Call it after all files are packed.
+ * `cache` compares no times, so those of a command that reads them go into its settings. A build tool has their order there in any job, whose
+ * results a later one may reuse. Call it after all files are packed.
  */
 export function withTimes(
-  { timeReader, timeOrder }: { readonly timeReader?: string | undefined; readonly timeOrder?: TimeOrder | undefined },
-  { env }: Partial<JobSpec>,
+  { timeReader, timeOrder, times: all }: PackedTimes,
+  { cache, env }: Partial<JobSpec>,
   times?: ObjectRef,
 ): JobSpec['env'] {
   const view = localViewIn(env);
   if (timeReader === undefined || times === undefined || view === undefined) return env;
-  return { ...env, ...captureVariable({ ...view, times: timeOrder?.ofJob ?? times.sha256 }) };
+  const now = Date.now() + 1;
+  const needsClock = all.values().every((ms) => ms <= now) || undefined;
+  const compared = timeOrder?.ofJob ?? (cache === true ? times.sha256 : undefined);
+  return { ...env, ...captureVariable({ ...view, needsClock, ...(compared && { times: compared }) }) };
 }

@@ -10,7 +10,7 @@ from test_missed import Project
 
 from corpgrid._program.secrets import holds_secret, is_secret_file, is_secret_variable
 
-CASES = json.loads((Path(__file__).parents[3] / "tests/unit/sdk/client/file-rules/cases.json").read_text("utf-8"))
+CASES = json.loads((Path(__file__).parents[3] / "tests/unit/runtime/secrets/cases.json").read_text("utf-8"))
 
 
 def test_paths_are_judged_as_the_cli_does() -> None:

@@ -151,7 +151,7 @@ export function leftoverSource(
     const named: Leftover[] = [];
     for (const file of await leftoversOf(borrowed, ended, names)) if (await names.isNamed(file)) named.push(file);
     const { files, withCredentials } = await returnedLeftovers(named, borrowed, process);
-    const shown = ({ seenAs }: Leftover): string => maskText(seenAs, credentialsOf(borrowed, process));
+    const shown = ({ seenAs }: Leftover): string => maskText(seenAs, credentialsOf(process));
     const result = withCredentials.find(({ isRead, isLog, doubts }) => !isRead && !isLog && doubts.length === 0);
     if (result !== undefined) refuse(shown(result), 'holds a credential of the job', 'delete it, or write it to the working directory');
     if (withCredentials.length > 0) log(`${listOf(withCredentials.map(shown))} is not returned, because it holds a credential`);

@@ -3,6 +3,8 @@ import path from 'node:path';
 
 import { hashFile } from '#agent/bundle/fetch-object.ts';
 import { MIB } from '#contract/primitives.ts';
+import { resultEntryProblem } from '#runtime/files/file-set.ts';
+import { isSecretFile, isSecretVariable, startOf } from '#runtime/secrets/looks-secret.ts';
 
 import type { PreparedProcess } from '../../driver.ts';
 import { maskText } from '../mask-secrets.ts';
@@ -12,14 +14,13 @@ import { fileOf } from './written-names.ts';
 
 /** Chooses the leftovers that a result gets. Nothing tells a result from a scratch file for certain, so both return. */
 
-/** A shorter value occurs in results by chance. */
-const MIN_DISTINCT_LENGTH = 8;
-const PRIVATE_KEY = 'PRIVATE KEY-----';
+/** A switch or a mode, as in `USE_AUTH=true`. */
+const SETTING = /^(?!\w*(PASS|PWD|SECRET))\w+=[a-z]*$/i;
 
 /** The values of a job's secrets and secret-looking variables, with the password of a URL and the text that base64 stands for. */
-export function credentialsOf({ captured }: BorrowedSandbox, { secrets = [], env }: PreparedProcess): string[] {
-  const values = [...secrets, ...(captured?.view.credentials ?? []).flatMap((name) => env[name] ?? [])];
-  return values.flatMap((value) => {
+export function credentialsOf({ secrets = [], env }: PreparedProcess): string[] {
+  const variables = Object.entries(env).filter(([name, value]) => !name.startsWith('CORPGRID_') && !SETTING.test(`${name}=${value}`));
+  return [...secrets, ...variables.flatMap(([name, value]) => (isSecretVariable(name, value) ? value : []))].flatMap((value) => {
     const decoded = /^[\w+/=\s-]{16,}$/.test(value) ? Buffer.from(value, 'base64').toString().trim() : '';
     return [value, /:\/\/[^/\s:@]*:([^/\s@]+)@/.exec(value)?.[1] ?? '', decoded].filter(Boolean);
   });
@@ -41,14 +42,13 @@ async function copiesOfInputs(files: Leftover[], { own, shared }: BorrowedSandbo
   return copies;
 }
 
-/** A command writes a key that it has fetched or decrypted to a file in order to read it. */
-async function holdsCredential(
-  { seenAs, location, isRead, isPrivate, doubts }: Leftover,
-  credentials: readonly string[],
-): Promise<boolean> {
-  if (isRead && isPrivate) return true;
-  const values =
-    isRead || doubts.length > 0 ? [...credentials, PRIVATE_KEY] : credentials.filter(({ length }) => length >= MIN_DISTINCT_LENGTH);
+/** A command writes a key that it has fetched or decrypted to a file in order to read it, or keeps it in a hidden folder. */
+function isKeyFile({ seenAs, location, isRead, isPrivate, doubts }: Leftover, hasCredentials: boolean): boolean {
+  if (hasCredentials && isRead && isPrivate) return true;
+  return (doubts.length > 0 || (isRead && (hasCredentials || isPrivate))) && isSecretFile(seenAs, startOf(location));
+}
+
+async function hasValue({ seenAs, location }: Leftover, values: readonly string[]): Promise<boolean> {
   let text = seenAs;
   for await (const chunk of createReadStream(location, { encoding: 'utf8', highWaterMark: MIB })) {
     text = text.slice(-MIB / 8) + String(chunk);
@@ -70,10 +70,14 @@ export async function returnedLeftovers(
     borrowed,
     process,
   );
-  const credentials = credentialsOf(borrowed, process);
+  const credentials = credentialsOf(process);
   const files: Leftover[] = [];
   const withCredentials: Leftover[] = [];
-  for (const file of named.filter((each) => !copies.has(each)))
-    (credentials.length > 0 && (await holdsCredential(file, credentials)) ? withCredentials : files).push(file);
+  const isStorable = ({ seenAs }: Leftover): boolean => resultEntryProblem({ type: 'folder', path: seenAs.slice(1) }) === null;
+  // An unread file with an impossible name fails the shard, as in the working directory.
+  for (const file of named.filter((each) => !copies.has(each) && (!each.isRead || isStorable(each)))) {
+    const isWithheld = isKeyFile(file, credentials.length > 0) || (credentials.length > 0 && (await hasValue(file, credentials)));
+    (isWithheld ? withCredentials : files).push(file);
+  }
   return { files, withCredentials };
 }

@@ -4,8 +4,8 @@ import { GridError, ifPossible } from '#runtime/errors.ts';
 import { path, readText, sha256Of } from '#runtime/files/file-platform.ts';
 import { parentsOf } from '#runtime/files/relative-path.ts';
 
-import { PATTERNS } from '../../file-rules/patterns.ts';
-import { isPackageSource, isSecretFile, startOf } from '../../file-rules/secrets.ts';
+import { PATTERNS } from '#runtime/secrets/patterns.ts';
+import { isPackageSource, isSecretFile, startOf } from '#runtime/secrets/looks-secret.ts';
 import { listed } from '../amounts.ts';
 import { placeOf } from '../find-inputs.ts';
 import type { LeftOut } from '../left-out.ts';

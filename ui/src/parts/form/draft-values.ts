@@ -1,4 +1,4 @@
-import { isSecretVariable } from '#sdk/client/file-rules/secrets.ts';
+import { isSecretVariable } from '#runtime/secrets/looks-secret.ts';
 
 import type { DroppedFile } from '../../platform/mounted-files.ts';
 

@@ -79,8 +79,11 @@ def _lines(file: Path) -> list[str]:
         encoding = "utf-16"
     elif max(even, odd) > max(1, min(len(data), 512) / 16, 4 * min(even, odd)):
         encoding = "utf-16-le" if odd > even else "utf-16-be"
-    text = data.decode(encoding, "replace")
-    if "\0" in text or "\ufffd" in text:
+    try:
+        text = data.decode(encoding)
+    except UnicodeDecodeError:
+        text = None
+    if text is None or "\0" in text:
         raise _bad(f"{file} is not text in UTF-8 or UTF-16", _AS_UTF8)
     return [line.lstrip("\ufeff") for line in re.split(r"\r\n|\r|\n", text.removesuffix("\x1a"))]
 

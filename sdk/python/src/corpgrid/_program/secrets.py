@@ -51,7 +51,7 @@ def is_secret_source(word: str) -> bool:
 
 
 def _looks_generated(value: str) -> bool:
-    """As in sdk/client/file-rules/random-values.ts."""
+    """As in runtime/secrets/random-values.ts."""
     words = [word[:2000] for word in value.split()]
     plain = r"(^(-\w)?|[=:,])(~|\.*|[A-Z]:)[/\\](?!/)[^+]*(?<!=)$|^sha\d+[-:]"
     is_password = re.fullmatch(r"(?=.*[a-z])(?=.*[A-Z])(?=.*\d)(?=.*[!@#$&^])[\w!@#$%&^*+?-]{10,64}", value, re.A)

@@ -46,7 +46,7 @@ describe.skipIf(!hasFullSandbox)('what a command leaves', () => {
   });
 
   it('is newer than its inputs if it compares times, although the clock is behind', async () => {
-    const env = captureVariable({ ...PROJECT_SCOPE, times: 'a'.repeat(64) });
+    const env = captureVariable({ ...PROJECT_SCOPE, needsClock: true });
     const at = (ms: number) => ({ layers: [{ ...writeLayer(folder, { a: '' }), timeOf: () => ms * 1000 }], env, warn() {} });
     expect(await outputOf({ run: 'touch b; find b -newer a', process: at(Date.now() + 500) })).toBe('b\n');
     expect(await reasonOf({ run: 'true', process: at(Date.now() + 3_600_000) })).toMatch(/^a is \d+ s newer than the clock/);

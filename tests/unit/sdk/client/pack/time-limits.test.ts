@@ -1,6 +1,6 @@
 import { expect, it } from 'vitest';
 
-import { checkWithoutTimes, packTimes } from '#sdk/client/pack/pack-times.ts';
+import { packTimes } from '#sdk/client/pack/pack-times.ts';
 import { Packing } from '#sdk/client/pack/packing.ts';
 
 it.each([
@@ -11,13 +11,6 @@ it.each([
 ])('keeps the times of %i files with paths of %i bytes: %s', (count, length, isKept) => {
   const packing = new Packing('/');
   for (let n = 0; n < count; n++) packing.times.set(String(n).padStart(6, '0').padEnd(length, 'x'), 1);
-  expect(packTimes(packing) !== undefined).toBe(isKept);
-});
-
-it('refuses a command that reads times which the job cannot keep', () => {
-  const packing = new Packing('/');
-  packing.times.set('a', 1);
-  expect(checkWithoutTimes(packing)).toBe(true);
-  packing.timeReader = 'make';
-  expect(() => checkWithoutTimes(packing)).toThrow('modification times, which `make` reads');
+  expect(packTimes(packing, true) !== undefined).toBe(isKept);
+  if (!isKept) expect(() => packTimes(packing)).toThrow('too many files to keep their modification times');
 });

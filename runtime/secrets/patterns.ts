@@ -1,9 +1,9 @@
-import PATTERNS from '../../python/src/corpgrid/file_patterns.json' with { type: 'json' };
+import PATTERNS from '../../sdk/python/src/corpgrid/file_patterns.json' with { type: 'json' };
 
 export { PATTERNS };
 
 /**
- * One of the regular expressions by which this client and the Python client judge files and variables. Their file is in the Python package,
+ * One of the regular expressions by which clients and agents judge files and variables. Their file is in the Python package,
  * because a wheel can hold nothing from outside it. Each must mean the same in both languages, and paths have `/` between their parts.
  */
 export function sharedPattern(name: keyof typeof PATTERNS): RegExp {

@@ -1,6 +1,6 @@
 import { describe, expect, it } from 'vitest';
 
-import { isSecretFile, isSecretPath, isSecretVariable, textOf } from '#sdk/client/file-rules/secrets.ts';
+import { isSecretFile, isSecretPath, isSecretVariable, textOf } from '#runtime/secrets/looks-secret.ts';
 
 import CASES from './cases.json' with { type: 'json' };
 

@@ -2,9 +2,9 @@ import { type FileRoles, OUTSIDE, RoleNames } from '#contract/jobs/spec/file-rol
 import type { FileWork } from '#contract/jobs/job-file.ts';
 import { path } from '#runtime/files/file-platform.ts';
 
-import { pathBelow } from '../pack/find-inputs.ts';
-import { OWN_STDIN } from '../pack/pack-stdin.ts';
-import type { Packing } from '../pack/packing.ts';
+import { pathBelow } from '../find-inputs.ts';
+import { OWN_STDIN } from '../pack-stdin.ts';
+import type { Packing } from '../packing.ts';
 
 /**
  * Records which files of a command gave its shards, its standard input and its packages, so that "Run again" can replace each by its name.
