@@ -10,6 +10,8 @@ from test_calls import Worker, worker  # noqa: F401
 
 from corpgrid import _pickling
 
+pytestmark = pytest.mark.slow
+
 
 @pytest.mark.parametrize("threshold", ["_SHARED_BYTES", "_PAYLOAD_BYTES", "_LARGE_BYTES", "_COPIED_BYTES"])
 def test_arguments_of_any_size_arrive_unchanged(worker: Worker, threshold: str, monkeypatch: pytest.MonkeyPatch) -> None:  # noqa: F811

@@ -31,20 +31,20 @@ describe('the parts of the tests', () => {
 });
 
 describe('the short tier', () => {
-  const HUB = 'tests/integration/inference/hub-model.test.ts';
+  const LONG = 'tests/integration/access/access.test.ts';
 
-  it('has the real grids and no model hub, and names the other files of --ci', () => {
+  it('has the real grids, and names the other files of --ci', () => {
     const { files, onlyInCi = [] } = select([]);
     expect(files).toEqual(expect.arrayContaining(['tests/integration/commands.test.ts', 'tests/integration/quick-start.test.ts']));
-    expect(onlyInCi).toContain(HUB);
+    expect(onlyInCi).toContain(LONG);
     const quick = testFiles().filter((file) => !file.endsWith('.slow.test.ts'));
     expect([...files, ...onlyInCi].sort()).toEqual(quick);
     expect(select(['--ci'])).toEqual({ isFull: false, files: quick, hasPython: true, vitestArgs: [] });
   });
 
   it('does not hide a file or a test that is named', () => {
-    expect(select([HUB])).toEqual({ isFull: false, files: [HUB], hasPython: false, vitestArgs: [HUB] });
-    expect(select(['-t', 'a name']).files).toContain(HUB);
+    expect(select([LONG])).toEqual({ isFull: false, files: [LONG], hasPython: false, vitestArgs: [LONG] });
+    expect(select(['-t', 'a name']).files).toContain(LONG);
   });
 });
 
