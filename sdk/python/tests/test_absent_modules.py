@@ -28,9 +28,7 @@ from corpgrid._worker.encode import encode
 from corpgrid._worker.messages import Outcome
 from corpgrid._worker.own_python import _python_commands, use_own_python
 
-pytestmark = pytest.mark.slow
-
-pytestmark = pytest.mark.timeout(120)
+pytestmark = [pytest.mark.slow, pytest.mark.timeout(120)]
 FALLBACK = "try:\n    import {}\nexcept ImportError:\n    pass"
 LIBRARY = """
 import functools, importlib.util
