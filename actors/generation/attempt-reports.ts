@@ -11,6 +11,8 @@ import type { Generation } from './generation.ts';
 
 /** Progress reports without output extend the first-token timeout to at most this multiple. */
 const MAX_TIMEOUT_EXTENSION = 10;
+/** Engines differ in how many tokens of a context they leave unused. */
+const CONTEXT_MARGIN = 8;
 
 type Report<K extends 'tokens' | 'values' | 'ending' | 'ended'> = Parameters<GenerationRef[K]>[0];
 type ReportedEnd = Pick<SeenAnswer, 'outcome' | 'routes'> & Pick<GenerationResult, 'signs'> & TokenUsage;
@@ -79,6 +81,7 @@ export class AttemptReports {
     const { args, quorum, context } = this.#generation;
     const attempt = this.#attemptOf(id, sequence);
     if (attempt === undefined || quorum > 1) return;
+    if (this.#isCutEarly(attempt, report)) return this.#attempts.outgrown(attempt);
     args.answers?.signing({ id: args.generation, generation: context.self });
     const { outcome, promptTokens } = report;
     this.#end.succeed(this.#resultOf(attempt, report), { name: 'signing', attempt, outcome, promptTokens });
@@ -99,6 +102,7 @@ export class AttemptReports {
     if (outcome === 'failed') return this.#attempts.failed(attempt, failure, retryable);
     // The generation did not cancel the attempt, so the agent is releasing its work.
     if (outcome === 'cancelled') return this.#attempts.lose({ ...failure, code: 'UNLOADED', reason: 'the device released it' }, 'stopped');
+    if (this.#isCutEarly(attempt, { ...report, outcome })) return this.#attempts.outgrown(attempt);
     if (receipt !== undefined) this.#end.submitReceipt(attempt, receipt, { outcome, promptTokens, ...(routes && { routes }) });
     const result = this.#resultOf(attempt, { ...report, outcome, cachedTokens });
     if (quorum === 1) this.#end.succeed(result);
@@ -109,6 +113,15 @@ export class AttemptReports {
         undefined,
         result.promptTokens,
       );
+  }
+
+  /** Whether a smaller context has ended the reply, and not `maxTokens`. */
+  #isCutEarly({ device }: GenerationAttempt, { outcome, promptTokens, completionTokens = 0 }: Omit<ReportedEnd, 'cachedTokens'>): boolean {
+    const { args, work, log } = this.#generation;
+    const context = args.deviceLimits === undefined ? args.smallerContexts?.get(device) : undefined;
+    if (outcome !== 'length' || context === undefined || !('request' in work)) return false;
+    const written = Math.max(completionTokens, log.tokens.length);
+    return written < work.request.sampling.maxTokens && promptTokens + written >= context - CONTEXT_MARGIN;
   }
 
   /** The running attempt, if the report belongs to it and no earlier report is missing. A missing report ends the attempt. */

@@ -27,7 +27,7 @@ export class Attempts {
   readonly #generation: Generation;
   readonly #end: GenerationEnd;
   #followsHang = false;
-  /** Until the pool has no other device. */
+  /** Until the generation has no attempt, and the pool no other device. */
   #avoided: readonly string[];
 
   constructor(generation: Generation, end: GenerationEnd) {
@@ -71,18 +71,18 @@ export class Attempts {
   denied(error: GridError): void {
     const { phase, history, replicaRequest, limits, deadline, context } = this.#generation;
     replicaRequest.queuedIn(null);
-    if (this.#avoided.length > 0) {
-      this.#avoided = [];
-      if (phase.name === 'waiting' || (phase.name === 'generating' && phase.attempt.leaving !== false)) return this.#requestReplica();
-    }
     if (phase.name === 'generating') phase.attempt.leaving = false;
     if (phase.name !== 'waiting') return;
+    if (this.#avoided.length > 0) {
+      this.#avoided = [];
+      return this.#requestReplica();
+    }
     const { lastFailure } = history;
     error.message = hideModels(error.message, this.#generation.args.modelScopes);
     if (lastFailure === null) return this.#end.failWith(error);
     // Not UNREACHABLE: a stopped upstream stays listed, so a batch would wait for it all day.
-    if (lastFailure.code === 'CONTEXT_LENGTH' && this.#isLargerDown(error))
-      return this.#end.fail(`the input is too long for the servers that answer, and ${error.message}`);
+    if (lastFailure.code === 'CONTEXT_LENGTH' && this.#isLargerDown(lastFailure))
+      return this.#end.fail(`the request is too long for the servers that answer, and ${error.message}`);
     if (lastFailure.code === 'CONTEXT_LENGTH') return this.#end.refuse(lastFailure, 0);
     // It has a prompt's tokens only if a server has answered, in violation of the request.
     if (lastFailure.code === 'UNSUPPORTED') return this.#end.refuse(lastFailure, 0, lastFailure.promptTokens);
@@ -183,15 +183,20 @@ export class Attempts {
     }
   }
 
+  /** The attempt has filled a context that is smaller than the model's. */
+  outgrown(attempt: GenerationAttempt): void {
+    const reason = 'the reply has filled the context of its server, which is smaller than the model’s';
+    if (this.#generation.log.lacksTokens) this.#end.fail(`${reason}: send it again when the larger server is available`);
+    else this.failed(attempt, { code: 'CONTEXT_LENGTH', reason, promptTokens: 0 }, false);
+  }
+
   readonly #onSilence = (): void => this.lose({ code: 'HOST_SILENT', reason: 'the replica stopped answering', promptTokens: 0 }, 'cancel');
 
-  /** Only smaller servers have refused the request. It asks for truncation, or the pool's error names a larger one that the caller may use. */
-  #isLargerDown({ message }: GridError): boolean {
-    const { args, history, work } = this.#generation;
-    const { largestOn, deviceLimits } = args;
-    if (largestOn === undefined || largestOn.some((device) => history.unfit.has(device))) return false;
-    const truncates = 'task' in work && 'truncation' in work.task && work.task.truncation !== undefined;
-    return (truncates && deviceLimits === undefined) || largestOn.some((device) => message.includes(device));
+  /** Only smaller servers have refused a request that the model's context may hold. A caller with device limits may have no larger one. */
+  #isLargerDown({ promptTokens }: WorkFailure): boolean {
+    const { largestOn, deviceLimits, contextSize = Infinity } = this.#generation.args;
+    if (largestOn === undefined || largestOn.some((device) => this.#generation.history.unfit.has(device))) return false;
+    return deviceLimits === undefined && promptTokens < contextSize;
   }
 
   #loseDevice(): void {

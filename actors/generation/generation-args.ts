@@ -34,6 +34,8 @@ export interface GenerationArgs {
   readonly contextSize?: number;
   /** The devices with the largest context, if others have a smaller one. */
   readonly largestOn?: readonly string[] | undefined;
+  /** By device, the contexts that are known to be smaller. */
+  readonly smallerContexts?: ReadonlyMap<string, number>;
   /** These devices would truncate a text to less than was asked for, so they must refuse one that is too long. */
   readonly wholeTextsOn?: readonly string[] | undefined;
   /** The replicas may have different weights, so a task that moves computes all its values again. */

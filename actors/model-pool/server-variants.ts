@@ -51,3 +51,9 @@ export function smallerServersOf(found: FoundModel, tokens: number | undefined):
   const servers = contextsDiffer(found) ? (found.variants?.servers ?? []) : [];
   return servers.flatMap(({ device, contextSize }) => (contextSize < needed && (contextSize > 0 || tokens === undefined) ? device : []));
 }
+
+/** By device, the contexts that are known to be below the model's. */
+export function smallerContextsOf({ model, variants }: FoundModel): Map<string, number> {
+  const smaller = variants?.servers.filter(({ contextSize }) => contextSize > 0 && contextSize < model.contextSize);
+  return new Map(smaller?.map(({ device, contextSize }) => [device, contextSize]));
+}

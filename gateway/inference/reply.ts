@@ -4,7 +4,7 @@ import { estimateTokenCount, type WorkFailure } from '#actors/generation/generat
 import type { GenerationRef } from '#actors/generation/generation.protocol.ts';
 import { knownContext } from '#actors/model-pool/found-models.ts';
 import type { FoundModel } from '#actors/model-pool/model-pool.protocol.ts';
-import { largestServersOf, smallerServersOf } from '#actors/model-pool/server-variants.ts';
+import { largestServersOf, smallerContextsOf, smallerServersOf } from '#actors/model-pool/server-variants.ts';
 import type { Principal } from '#actors/tenant/tenant.protocol.ts';
 import type { DraftCounts } from '#contract/inference/drafts.ts';
 import type { ServerSigns } from '#contract/inference/generation-end.ts';
@@ -206,6 +206,7 @@ export function startReply({ generate }: Pick<GatewayArgs, 'generate'>, options:
       pool: found.pool,
       contextSize: found.model.contextSize,
       largestOn: largestServersOf(found),
+      smallerContexts: smallerContextsOf(found),
       avoided: tooSmallFor(found, request),
       work: { request: index === 0 ? request : { ...request, sampling: { ...request.sampling, seed } } },
       usage: { tenant: by.tenant, apiKey: by.keyId },

@@ -84,7 +84,9 @@ export async function readFileRows(packing: Packing, given: readonly string[]): 
         throw new GridError('BAD_SPEC', `the file looks like an earlier result; ${DECIDE}`);
       rows.push({ ...row, values: [...row.values, text] });
     } catch (error) {
-      rows.push({ ...row, problem: error instanceof GridError ? error.message : `${file} ${unreadableReason(error)}` });
+      const problem =
+        error instanceof GridError ? [error.message, error.fix ?? []].flat().join(': ') : `${file} ${unreadableReason(error)}`;
+      rows.push({ ...row, problem });
     }
     await packing.pause();
   }

@@ -56,6 +56,24 @@ it('a reply that would fill the smaller context runs on the larger', async () =>
   );
 });
 
+it('a reply is not cut while the larger context is unavailable', async () => {
+  const { grid, file, loadTwice } = await scene(false);
+  writeTinyLlama(file, { recite: ' one two three' });
+  await grid.startAgent('small', { ...SMALL, contextSize: 128, models: [file] });
+  const large = await grid.startAgent('large', { ...SMALL, contextSize: 256, models: [file] });
+  await loadTwice();
+  expect(await grid.corpgrid('drain', large.device)).toMatchObject({ code: 0 });
+  const complete = (letters: number, tokens: number) =>
+    grid.client.post('/v1/completions', { model: 'tiny', prompt: 'a'.repeat(letters), max_tokens: tokens, temperature: 0 });
+  await waitUntil('the larger replica has gone', async () => {
+    const [{ replicas }] = await grid.client.models();
+    return replicas.filter(({ state }) => state === 'ready').length === 1;
+  });
+  expect((await complete(100, 10)).usage.completion_tokens).toBe(10);
+  for (const letters of [100, 150]) await expect(complete(letters, 60)).rejects.toThrow('too long for the servers that answer');
+  await expect(complete(300, 10)).rejects.toThrow('maximum context length');
+});
+
 it.skipIf(LLAMA_SERVER === undefined)('a reranking that llama-server would read otherwise runs on the built-in engine', async () => {
   const { grid, file, loadTwice } = await scene(true);
   await grid.startAgent('built-in', { ...SMALL, models: [file] });
