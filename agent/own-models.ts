@@ -24,7 +24,10 @@ export function withContextSize(
   gpus: Capabilities['gpus'],
   { contextSize, sequences, maxMemoryBytes = Infinity }: AgentOptions,
 ): OfferedModel {
-  if (contextSize !== undefined) return { ...model, contextSize };
+  const { purpose = 'text', contextLength } = model.file.header;
+  // Only a model that generates text can read more than it was trained for.
+  if (contextSize !== undefined)
+    return { ...model, contextSize: Math.min(contextSize, purpose === 'text' ? Infinity : (contextLength ?? Infinity)) };
   const gpuBytes = gpus.reduce((sum, gpu) => sum + (gpu.engine === undefined || gpu.unified === true ? 0 : gpu.memoryBytes), 0);
   return {
     ...model,

@@ -178,6 +178,8 @@ export class Attempts {
       case 'unfit':
         history.unfit.add(device);
         generation.releaseAttempt('stopped');
+        // The refusal of the largest context names the model's limit.
+        if (history.lastFailure?.code === 'CONTEXT_LENGTH' && generation.args.largestOn?.includes(device)) history.lastFailure = failure;
         history.lastFailure ??= failure;
         return this.#retry(failure.reason);
     }

@@ -34,6 +34,11 @@ it.for([
   ['mkdir -m 700 /tmp/cg-own; echo 1 > /tmp/cg-own/a; echo saved in /tmp/cg-own', '/tmp/cg-own/a:1'],
   ['mkdir -m 700 /tmp/cg-own; echo 1 > /tmp/cg-own/a', '/tmp/cg-own/a:1'],
   ['f=$(mktemp); echo 1 > $f; mv $f /tmp/cg-$((1 + 1)).json', '/tmp/cg-2.json:1'],
+  ['f=$(mktemp); echo 1 > $f; d=/tmp; n=cg; mv $f $d/${n}_$((1 + 1))', '/tmp/cg_2:1'],
+  [
+    'for n in cache lock $(printf %019d 1); do echo 1 > /tmp/${n}_cg; done',
+    '/tmp/0000000000000000001_cg:1\n/tmp/cache_cg:1\n/tmp/lock_cg:1',
+  ],
   ['umask 077; n=cg; echo 1 > /tmp/$n.txt; echo 2 > $(mktemp)', '/tmp/cg.txt:1'],
   ['d=~/.$(echo sim); mkdir $d; echo 1 > $d/$((1 + 1)); echo saved in $d.', '~/.sim/2:1'],
 ])('does not lose the result of the script `%s`', async ([script = '', files]) => {
@@ -123,7 +128,7 @@ it.for([
 it('fails for a result that holds a credential, but not for one with an ordinary setting', async () => {
   const { shell } = await capturedHome({ 'project/go.sh': 'echo $DB_PASS $MAX_TOKENS $SORT_KEY $USE_AUTH > /tmp/cg-out' }, grid);
   const ran = await shell('corpgrid run --env DB_PASS=made-up-4711 -- sh go.sh');
-  expect([ran.code, ran.stderr]).toEqual([1, expect.stringContaining('"/tmp/cg-out" holds a credential')]);
+  expect([ran.code, ran.stderr]).toEqual([1, expect.stringContaining('"/tmp/cg-out" looks secret')]);
   expect((await shell('grep -rs made-up results')).stdout).toBe('');
   const plain = await shell(`corpgrid run --env MAX_TOKENS=4096 --env SORT_KEY=customer_id --env USE_AUTH=true -- sh go.sh; ${LIST}`);
   expect(plain, plain.stderr).toMatchObject({ code: 0, stdout: '/tmp/cg-out:4096 customer_id true\n' });
@@ -135,7 +140,7 @@ it.for(['--secret MY_TOKEN', '--env MY_TOKEN'])('returns no credential of %s', a
   onTestFinished(async () => void (await grid.corpgrid('devices', 'set', 'desk', '--trusted', 'off')));
   const keys =
     'echo $MY_TOKEN | base64 -d > /tmp/cg-key; echo DB_PASSWORD=$((47 * 11))x > /tmp/cg.env; . /tmp/cg.env; echo $MY_TOKEN | rev > /tmp/cg-own; chmod 600 /tmp/cg-own';
-  const script = `echo $MY_TOKEN > ~/.netrc; ${keys}; echo 1 > /tmp/cg-out; wc /tmp/cg-key /tmp/cg-own /tmp/cg-out`;
+  const script = `echo $MY_TOKEN > ~/.netrc; ${keys}; umask 077; echo 1 > /tmp/cg-out; wc /tmp/cg-key /tmp/cg-own /tmp/cg-out`;
   const before = 'export MY_TOKEN=$(echo made-up-value-4711 | base64); printf $MY_TOKEN | corpgrid secrets set MY_TOKEN >&2';
   expect((await run(script, flag, before)).stdout).toBe('/tmp/cg-out:1\n');
 });

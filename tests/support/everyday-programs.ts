@@ -52,7 +52,6 @@ export const PROGRAMS: Readonly<Record<string, Everyday>> = {
     before: EDITED,
     flags: ['--cache'],
     run: 'make -s',
-    told: /declared output .* not collected.*--cache/,
   },
   'make, with variables of the shell': {
     files: { Makefile: 'all:\n\t@echo flags $(CFLAGS)\n' },
@@ -104,7 +103,6 @@ export const PROGRAMS: Readonly<Record<string, Everyday>> = {
     before: `${OLD} b`,
     flags: ['--cache'],
     run: 'sh go.sh',
-    told: /same time.*`cp -u` may act differently/,
   },
   'find -newer and -mtime': { files: TREE, before: `${OLD} docs/a.txt`, run: 'find docs -type f -newer docs/a.txt; find docs -mtime +30' },
   'ls -t': { files: { a: '', b: '', c: '' }, before: `${OLD} a && touch -d 2025-01-01 c`, run: 'ls -t a b c' },

@@ -32,9 +32,16 @@ const DOCUMENTATION = /(^|\/)(README|CHANGELOG|CONTRIBUTING)[^/]*$|\.(example|sa
 /** A large table or log is data, whatever its rows quote. */
 const DATA = { name: /\.([ct]sv|jsonl|ndjson|log|fast[aq]|f[aq]|[sv]cf|sam)$/i, minBytes: MIB };
 const MAX_TEXT_BYTES = 16 * MIB;
-/** In such a command, a shard's own file is a program. In any other it is data, unless it has settings or is a template. */
-const STARTS_OWN_FILE = /(^|[;&|] *|(?<![\w.-])((ba|da|z)?sh|source|python[\d.]*|-jar|-cp) +(-\w+ +)*)["']?(\.\/)?\{file\}/m;
-const TEMPLATE = /\.(j2|jinja2?|tm?pl|template|in)$/;
+/** With such a command or source, a shard's own file may be a program or a template. With any other it is data, unless it has settings. */
+const INTERPRETS = [
+  /(^|[;&|] *|(?<![\w.-])((ba|da|z)?sh|python[\d.]*|-jar|-cp) +(-\w+ +)*)["']?(\.\/)?\{file\}/m,
+  /\b(envsubst|expandvars|eval|erb|load_dotenv|Template)\b|(^|[;&|'" ])(source|\.) +["']?(\.\/)?[${]/m,
+];
+const OWN_SETTINGS =
+  /\.(toml|ini|cfg|cnf|conf(ig)?|properties|ya?ml|env|tf|json[c5]|j2|jinja2?|tm?pl|template|in|erb)$|(conf|setting|param).*\.(json|xml)$/i;
+/** These programs take no file for code. */
+const PLAIN_TOOL =
+  /^(cat|wc|gzip|bzip2|xz|zstd|grep|sed|sort|uniq|head|tail|cut|tr|cp|mv|mkdir|echo|diff|iconv|md5sum|sha\d+sum|jq(?!.* -\w*-?f))\b(?![./-])/;
 const ARCHIVE = /\.([jw]ar|zip|pyz|egg)$/;
 const MAX_EXCERPTS = 1000;
 const COMPILED = /^(\x7fELF|\xca\xfe\xba\xbe)/;
@@ -52,6 +59,10 @@ export interface Needs {
   readonly modules: readonly string[];
 }
 
+interface FileNeeds extends Needs {
+  readonly interprets: boolean;
+}
+
 const isOwn = (name: string): boolean =>
   pathProblem(name.replace(/^(\.\.\/)+/, '')) === null && !/[\\:]/.test(name) && !isPackageFile(name);
 
@@ -60,22 +71,26 @@ export class UsedSources {
   readonly #disk: LocalDisk;
   readonly #scripts: readonly string[];
   readonly #dataFiles: ReadonlySet<string>;
-  readonly #known = new Map<string, Needs>();
+  readonly #readsOnlyData: boolean;
+  readonly #known = new Map<string, FileNeeds>();
   readonly #knownTexts = new Map<string, string[]>();
 
   constructor(origin: JobOrigin, disk: LocalDisk) {
     this.#origin = origin;
     this.#disk = disk;
     this.#scripts = origin.command?.match(SHELL_SCRIPT) ?? [];
-    const inputs = STARTS_OWN_FILE.test(origin.command ?? '') ? [] : origin.shardFiles;
-    this.#dataFiles = new Set(inputs.filter((name) => !SETTINGS.test(name) && !TEMPLATE.test(name)));
+    this.#dataFiles = new Set(origin.shardFiles.filter((name) => !OWN_SETTINGS.test(name)));
+    const steps = (origin.command ?? '').replace(/^(ba)?sh -c /, '').split(/[|;&(`\n]+/);
+    this.#readsOnlyData = steps.every((step) => PLAIN_TOOL.test(step.trim().replace(/^["']/, '')));
   }
 
   /** What the command and these files name. Their paths start at the project. */
   needsOf(sources: readonly string[], texts: readonly string[]): Needs {
-    const own = sources.filter(isOwn);
-    const inTexts = this.#origin.withheldVariables?.length ? texts.filter(isOwn).flatMap((name) => this.#variablesIn(name)) : [];
+    const own = this.#readsOnlyData ? [] : sources.filter(isOwn);
     const all = ['', ...this.#scripts, ...own].map((name) => this.#needsOfFile(name));
+    const interprets = all.some((each) => each.interprets);
+    const searched = this.#origin.withheldVariables?.length && !this.#readsOnlyData ? texts.filter(isOwn) : [];
+    const inTexts = searched.flatMap((name) => this.#variablesIn(name, interprets));
     const ownModules = new Set(own.flatMap((name) => name.replace(/\.py$/, '').split('/')));
     const startsJava = /\b(java|mvnw?|gradlew?)\b/.test(this.#origin.command ?? '') || own.some((name) => /\.(java|class)$/.test(name));
     const ofRuntime = (startsJava && this.#origin.withheldVariables?.filter((name) => READ_BY_JAVA.test(name))) || [];
@@ -89,7 +104,9 @@ export class UsedSources {
   async readArchives(texts: readonly string[]): Promise<void> {
     const archives = this.#origin.withheldVariables?.length ? texts.filter((name) => ARCHIVE.test(name) && isOwn(name)) : [];
     for (const subject of archives.filter((name) => !this.#knownTexts.has(name))) {
-      const found = await Promise.all(this.#filesOf(subject).map(({ real }) => this.#variablesInArchive(real).catch(() => [])));
+      const found = await Promise.all(
+        this.#filesOf(subject, this.#needsOfFile('').interprets).map(({ real }) => this.#variablesInArchive(real).catch(() => [])),
+      );
       this.#knownTexts.set(subject, found.flat());
     }
   }
@@ -103,23 +120,25 @@ export class UsedSources {
   }
 
   /** The file of a record, or the files that its pattern stands for. */
-  #filesOf(subject: string): LocalFile[] {
+  #filesOf(subject: string, interprets: boolean): LocalFile[] {
     const { dir, name, ext } = path.parse(path.resolve(this.#origin.root, subject));
     const names = name === '*' ? this.#disk.namesIn(dir).filter((each) => path.extname(each) === ext) : [name + ext];
-    const isSkipped = (each: string): boolean => DOCUMENTATION.test(each) || this.#dataFiles.has(path.posix.join(subject, '..', each));
+    const isSkipped = (each: string): boolean =>
+      DOCUMENTATION.test(each) || (!interprets && this.#dataFiles.has(path.posix.join(subject, '..', each)));
     const files = names.flatMap((each) => (isSkipped(each) ? [] : (this.#disk.find(path.join(dir, each)) ?? [])));
     return files.filter(({ stats }) => ARCHIVE.test(ext) || stats.size <= (DATA.name.test(ext) ? DATA.minBytes : MAX_TEXT_BYTES));
   }
 
   /** The withheld variables to which a text file refers. */
-  #variablesIn(subject: string): string[] {
-    const known = this.#knownTexts.get(subject);
+  #variablesIn(subject: string, interprets: boolean): string[] {
+    const key = interprets && !ARCHIVE.test(subject) ? `${subject}\0` : subject;
+    const known = this.#knownTexts.get(key);
     if (known !== undefined || ARCHIVE.test(subject)) return known ?? [];
-    const variables = this.#filesOf(subject).flatMap((file) => {
+    const variables = this.#filesOf(subject, interprets).flatMap((file) => {
       const text = ifPossible(() => excerptOf(file, this.#origin.withheldVariables ?? [])) ?? '';
       return this.#unsetIn(text).filter((variable) => refersTo(variable, text));
     });
-    this.#knownTexts.set(subject, [...new Set(variables)]);
+    this.#knownTexts.set(key, [...new Set(variables)]);
     return variables;
   }
 
@@ -131,7 +150,7 @@ export class UsedSources {
   }
 
   /** The empty name stands for the command. */
-  #needsOfFile(name: string): Needs {
+  #needsOfFile(name: string): FileNeeds {
     const known = this.#known.get(name);
     if (known !== undefined) return known;
     const { command = '' } = this.#origin;
@@ -142,7 +161,7 @@ export class UsedSources {
     const expands = this.#scripts.includes(name) || [name, firstLine].some((each) => EXPANDS_VARIABLES.test(each));
     const variables = name === '' || isPackage ? unset.filter((each) => hasWord(text, each)) : variablesReadBy(name, text, unset, expands);
     const isPython = name === '' || name.endsWith('.py') || /^#!.*python/.test(firstLine);
-    const needs = { variables, modules: isPython ? modulesImportedBy(text) : [] };
+    const needs = { variables, modules: isPython ? modulesImportedBy(text) : [], interprets: INTERPRETS.some((each) => each.test(text)) };
     this.#known.set(name, needs);
     return needs;
   }

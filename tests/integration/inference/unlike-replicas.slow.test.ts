@@ -33,6 +33,7 @@ it('agents with different contexts for their own file truncate all texts at the 
   const tokensOf = async (words: number, truncate: boolean) =>
     (await grid.client.post('/v1/embeddings', { model: 'tiny', input: copies('a '.repeat(words)), truncate })).usage.prompt_tokens;
   expect([await tokensOf(200, false), await tokensOf(200, true), await tokensOf(300, true)]).toEqual([20_200, 20_200, 25_600]);
+  await expect(tokensOf(300, false)).rejects.toThrow('context holds 256');
   // A stored model has one context everywhere, and the agents' own apply again after its removal.
   expect(await grid.corpgrid('models', 'pull', file, '--name', 'tiny', '--no-trial')).toMatchObject({ code: 0 });
   await loadTwice();

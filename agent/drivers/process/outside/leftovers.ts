@@ -23,10 +23,11 @@ export const WITHOUT_DATA = [
   /\/(go\/(telemetry|pkg\/mod)|\.nv\/ComputeCache)\/|\/\.wget-hsts$/,
 ];
 const SOFTWARE_IN_HOME = /^(go|Library|\.local\/(bin|lib\w*))$/;
-/** Hidden files, caches, locks, libraries, and the random numbers of Java's names. */
-export const OF_PROGRAM = /^\.|cache|^(torchinductor_|jest_|tsx-\d+$)|(^|[._-])(lock|pid|tmp|so)$|\d{15}/i;
-/** The default names of `mktemp` and its relatives. */
-export const TEMPORARY_NAME = /^R?tmp|^pytest-of-/;
+/** Hidden entries, locks and libraries. */
+export const OF_PROGRAM = /^\.|\.(lock|lck|pid|tmp|so)$/;
+const CACHE_FOLDER = /(^|[._-])caches?(-\d+)?$|^(torchinductor_|jest_|tsx-\d+$)/i;
+/** The default names of `mktemp` and its relatives, which tell a user nothing. */
+const TEMPORARY_NAME = /^(tmp\.[A-Za-z\d]{10}|tmp[a-z\d_]{8}(\.\w+)?|Rtmp\w{6}|pytest-of-.+|go-build\d+)$/;
 const LOG = /(^|[._-])(logs?|(std)?err)$/i;
 
 export interface Leftover extends LeftFile {
@@ -47,8 +48,8 @@ export interface LeftoverSearch extends Pick<TreeFiles, 'tmp' | 'outside' | 'rea
   /** The user's folders, which are neither hidden nor temporary. */
   readonly folders: readonly string[];
   readonly umask?: number | undefined;
-  /** Whether the command, its output or its sources have the name of this private entry. */
-  readonly isChosen: (name: string) => Promise<boolean>;
+  /** Whether the command, its output or its sources have this name. */
+  readonly isWritten: (name: string) => Promise<boolean>;
   /** The files that a watched command last opened only for writing. */
   readonly unread: readonly string[];
   readonly isInput: (seenAs: string, stats: Stats) => boolean;
@@ -56,9 +57,9 @@ export interface LeftoverSearch extends Pick<TreeFiles, 'tmp' | 'outside' | 'rea
 
 type Folder = Pick<Leftover, 'seenAs' | 'top' | 'doubts' | 'isLog' | 'isPrivate'>;
 
-/** `mkstemp` and `mkdtemp` make private entries. A command that has or prints such a name has saved something there. */
-function isPrivate(name: string, { mode }: Stats, { umask = 0 }: LeftoverSearch): boolean {
-  return (mode & 0o044) === 0 && ((umask & 0o044) !== 0o044 || TEMPORARY_NAME.test(name));
+/** Under a private umask, the mode says nothing. */
+function isPrivate({ mode }: Stats, { umask = 0 }: LeftoverSearch): boolean {
+  return (mode & 0o044) === 0 && (umask & 0o044) !== 0o044;
 }
 
 /** It follows no link, and leaves out empty files, caches, and programs that the command has built and started. */
@@ -90,17 +91,16 @@ export async function findLeftovers(search: LeftoverSearch): Promise<Leftover[]>
       }
       const inHome = seenAs.startsWith(`${home}/`) ? seenAs.slice(home.length + 1) : '';
       if (stats === undefined || isHomeCache(inHome) || SOFTWARE_IN_HOME.test(inHome)) continue;
-      const isNewlyPrivate = !folder.isPrivate && isPrivate(name, stats, search);
-      if (isNewlyPrivate && !(await search.isChosen(name))) continue;
+      if (TEMPORARY_NAME.test(name) && (stats.mode & 0o044) === 0 && !(await search.isWritten(name))) continue;
       if (WITHOUT_DATA.some((pattern) => pattern.test(stats.isDirectory() ? `${seenAs}/` : seenAs))) continue;
-      const isDoubtful = OF_PROGRAM.test(name) || ofTools.includes(folder.seenAs);
+      const isDoubtful = OF_PROGRAM.test(name) || (stats.isDirectory() && CACHE_FOLDER.test(name)) || ofTools.includes(folder.seenAs);
       const doubts = isDoubtful ? [...folder.doubts, name] : folder.doubts;
       const entry = {
         seenAs,
         top: folder.top || seenAs,
         doubts,
         isLog: folder.isLog || LOG.test(name),
-        isPrivate: folder.isPrivate || isNewlyPrivate,
+        isPrivate: folder.isPrivate || isPrivate(stats, search),
       };
       if (stats.isDirectory()) folders.push(entry);
       if (!stats.isFile() || stats.size === 0 || (outside !== undefined && stats.ctimeMs < readyMs) || isInput(seenAs, stats)) continue;

@@ -118,7 +118,7 @@ function leftoversOf(borrowed: BorrowedSandbox, { observed }: Ended, names: Writ
     home: (hasUserPaths && tree.environment['HOME']) || '/tmp',
     folders: hasUserPaths ? foldersOf(borrowed) : [],
     umask: captured?.view.umask,
-    isChosen: (name) => names.isChosen(name),
+    isWritten: (name) => names.has(name),
     unread: observed.flatMap(({ kind, subject }) => (kind === 'unread' ? subject : [])),
     isInput: inputTest(borrowed),
   });
@@ -135,7 +135,7 @@ async function unreturnedResults(borrowed: BorrowedSandbox, process: PreparedPro
   const isNamed = (seenAs: string): boolean => command.includes(seenAs) && !OF_PROGRAM.test(path.posix.basename(seenAs));
   const all = await leftoversOf(borrowed, ended, new WrittenNames(borrowed, process, ended));
   const unread = all.filter(({ isLog, isRead }) => !isLog && !isRead);
-  return unread.flatMap(({ seenAs, doubts }) => (doubts.length === 0 || isNamed(seenAs) ? seenAs : []));
+  return unread.flatMap(({ seenAs, doubts, isPrivate }) => ((doubts.length === 0 && !isPrivate) || isNamed(seenAs) ? seenAs : []));
 }
 
 /** `LeftFiles.leftovers` of a successful command. `log` gets a line about what is left out. */
@@ -153,8 +153,9 @@ export function leftoverSource(
     const { files, withCredentials } = await returnedLeftovers(named, borrowed, process);
     const shown = ({ seenAs }: Leftover): string => maskText(seenAs, credentialsOf(process));
     const result = withCredentials.find(({ isRead, isLog, doubts }) => !isRead && !isLog && doubts.length === 0);
-    if (result !== undefined) refuse(shown(result), 'holds a credential of the job', 'delete it, or write it to the working directory');
-    if (withCredentials.length > 0) log(`${listOf(withCredentials.map(shown))} is not returned, because it holds a credential`);
+    if (result !== undefined) refuse(shown(result), 'looks secret', 'delete it, or write it to the working directory');
+    if (withCredentials.length > 0)
+      log(`${listOf(withCredentials.map(shown))} looks secret, and is not returned. To get it, write it to the working directory`);
     return files;
   };
 }
@@ -167,7 +168,9 @@ export async function tmpWarnings(
   hasResult: boolean,
 ): Promise<ShardWarning[]> {
   const all = startsLikeUser(borrowed, process) ? [] : await leftoversOf(borrowed, ended, new WrittenNames(borrowed, process, ended));
-  const likely = all.filter(({ doubts, isLog, isRead }) => doubts.length === 0 && !isLog && !(hasResult && isRead));
+  const likely = all.filter(
+    ({ doubts, isLog, isRead, isPrivate }) => doubts.length === 0 && !isLog && !isPrivate && !(hasResult && isRead),
+  );
   const left = likely.flatMap(({ seenAs, top }) => (/^\/tmp\/[^/]+$/.test(top) ? seenAs : []));
   const text = `the command wrote ${listOf(left)}, but /tmp is discarded. Write to the working directory`;
   return left.length === 0 ? [] : [{ code: 'temporary', text }];

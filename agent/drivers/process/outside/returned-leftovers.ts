@@ -44,8 +44,9 @@ async function copiesOfInputs(files: Leftover[], { own, shared }: BorrowedSandbo
 
 /** A command writes a key that it has fetched or decrypted to a file in order to read it, or keeps it in a hidden folder. */
 function isKeyFile({ seenAs, location, isRead, isPrivate, doubts }: Leftover, hasCredentials: boolean): boolean {
-  if (hasCredentials && isRead && isPrivate) return true;
-  return (doubts.length > 0 || (isRead && (hasCredentials || isPrivate))) && isSecretFile(seenAs, startOf(location));
+  if (doubts.length === 0 && !(isRead && (hasCredentials || isPrivate))) return false;
+  const start = startOf(location);
+  return isSecretFile(seenAs, start) || (hasCredentials && isPrivate && /^\S+\s*$/.test(start) && isSecretVariable('', start.trim()));
 }
 
 async function hasValue({ seenAs, location }: Leftover, values: readonly string[]): Promise<boolean> {

@@ -9,7 +9,7 @@ import { readSmallFile, SMALL_FILE_BYTES } from '#runtime/files/small-files.ts';
 
 import type { PreparedProcess } from '../../driver.ts';
 import type { BorrowedSandbox } from '../sandbox-pool.ts';
-import { type Leftover, TEMPORARY_NAME } from './leftovers.ts';
+import type { Leftover } from './leftovers.ts';
 
 /** Tells the names that a user has chosen or was told from those that a program keeps to itself. */
 
@@ -66,11 +66,8 @@ export class WrittenNames {
     this.#words = () => (words ??= wordsOf(borrowed, process, ended));
   }
 
-  /** Whether a private entry does not come from `mktemp`. A script may add a number to a name, or make all its files private. */
-  async isChosen(name: string): Promise<boolean> {
-    const words = await this.#words();
-    if (hasName(words, name)) return true;
-    return !TEMPORARY_NAME.test(name) && (words.has(`/${name.replace(/(?<=.)\d.*/, '')}`) || words.has('umask') || words.has('os.umask'));
+  async has(name: string): Promise<boolean> {
+    return hasName(await this.#words(), name);
   }
 
   /** Whether a leftover is not a program's own file. */
