@@ -30,7 +30,7 @@ export interface TaskWork {
 interface TaskEnd {
   /** The tokens for which the key is charged. After a failure, they are those of the finished pieces. */
   promptTokens: number;
-  /** The device that has shown `signs`, or else the first that has worked on the task. */
+  /** The device that has shown `signs`, or else the one that has computed the first piece. */
   device?: string;
   signs?: ServerSigns | undefined;
   failure?: GridError;
@@ -127,6 +127,7 @@ export class TaskPieces {
         values: (values) => void piece.values.push({ ...values, from: from + values.from }),
         ended: ({ finish, promptTokens, signs, device }) => {
           if (signs !== undefined) Object.assign(this.#end, { signs, device });
+          else if (from === 0 && this.#end.signs === undefined && device) this.#end.device = device;
           this.#end.promptTokens += promptTokens;
           if (host.clock.now() - (startedAt ?? 0) < QUICK_MS) this.#scale = Math.max(this.#scale, Math.min(2 * scale, MAX_SCALE));
           piece.isDone = true;

@@ -169,7 +169,7 @@ async function run(file: string, options: RunOptions): Promise<void> {
   }
   const client = clientOf(options);
   const isFile = await stat(file).then(
-    (stats) => stats.isFile(),
+    (stats) => !stats.isDirectory(),
     () => false,
   );
   if (!isFile) throw new GridError('BAD_REQUEST', `there is no file ${file}`, { path: 'file' });
@@ -183,7 +183,7 @@ async function run(file: string, options: RunOptions): Promise<void> {
   if (!options.wait) return printBatch(created, options);
   const poll = (): Promise<Batch> => client.batch(created.id);
   const describe = progressMeter();
-  const lineOf = (batch: Batch): string => `${batch.id}: ${batch.status}, ${describe([batch])}`;
+  const lineOf = (batch: Batch): string => `${batch.id}: ${batch.status}${batch.status === 'failed' ? '' : `, ${describe([batch])}`}`;
   await interruptible(async (signal) => {
     const wayBack = `\`${CLI} batches results ${created.id} --out DIR\` downloads the responses`;
     signal.addEventListener('abort', () => note(`the batch continues: ${wayBack}, and \`${CLI} batches cancel ${created.id}\` stops it`));

@@ -46,10 +46,7 @@ export function reviewCommand(packing: Packing, job: FileWork, shardFiles: reado
   const scripts = commands.flatMap((words) => scriptOf(reviewed, words) ?? []);
   // A captured command has its user's files and settings.
   const isCaptured = job.environment !== false && job.environment?.capture === true;
-  const started = isCaptured
-    ? commands.flatMap((words) => scriptOf({ root }, words) ?? []).filter(({ start }) => !start.includes('\0'))
-    : scripts;
-  const text = [...templatesOf(job).slice(0, MAX_WORDS), ...started.map(({ start }) => start)].join('\n');
+  const text = withPackageScripts(root, commandSources(packing, job).join('\n'));
   packing.timeReader = TIME_READER.exec(text.replaceAll(/^\s*#.*/gm, ''))?.[0].replace(/\s+/, ' ');
   const isForLinux = job.constraints?.os?.includes('win32') !== true;
   const { labels } = packing.options;
@@ -57,6 +54,13 @@ export function reviewCommand(packing: Packing, job: FileWork, shardFiles: reado
   const ofSyntax = [...values, ...(isForLinux ? scripts.flatMap((script) => scriptWarnings(script, isRepaired)) : [])];
   if (isCaptured) return ofSyntax;
   return [...ofSyntax, ...systemWarnings(job, root, commands.flat(), reviewed.sent, labels)];
+}
+
+/** A command that starts a script of package.json may run any of them. */
+function withPackageScripts(root: string, text: string): string {
+  if (!/\b(p?npm|yarn|bun)\b|--run\b/.test(text)) return text;
+  const manifest = ifPossible(() => startOf(path.join(root, 'package.json'))) ?? '';
+  return `${text}\n${/"scripts"\s*:\s*\{("(\\.|[^"\\])*"|[^"}])*/.exec(manifest)?.[0] ?? ''}`;
 }
 
 /** The words of each simple command. Shell text is split roughly, and without the files that it redirects output to. */

@@ -27,7 +27,7 @@ const LF = 0x0a;
 const CR = 0x0d;
 const LINE_END = /\r\n|\r|\n/;
 const SAVE_AS_UTF8 = 'save the file as UTF-8';
-const CONVERT = `${SAVE_AS_UTF8} ("CSV UTF-8" in Excel), or convert it from its encoding, as with \`iconv -f WINDOWS-1252 -t UTF-8\``;
+const CONVERT = `${SAVE_AS_UTF8} ("CSV UTF-8" in Excel), or convert it with \`iconv -f ENCODING -t UTF-8\`. Windows in Western countries writes WINDOWS-1252`;
 
 /** Formats that are mistaken for text files, by their first bytes. */
 const OTHER_FORMATS: readonly (readonly [hex: string, what: string, fix: string])[] = [
@@ -169,6 +169,6 @@ class LineDecoder {
     const at = lines.findIndex((line) => line.includes('\0') || !isUtf8(Buffer.from(line, 'latin1')));
     if (!lines[at]?.includes('\0')) throw lineError(this.#name, this.line + at, 'is not UTF-8', CONVERT);
     const problem = 'contains a NUL byte: the file is binary, or mixes UTF-16 with another encoding';
-    throw lineError(this.#name, this.line + at, problem, SAVE_AS_UTF8);
+    throw lineError(this.#name, this.line + at, problem, `remove that byte, and ${SAVE_AS_UTF8}`);
   }
 }

@@ -34,6 +34,20 @@ describe('a script', () => {
   });
 });
 
+it.each([
+  ['npm run b', 'make'],
+  ['sh outer.sh', 'make'],
+  ['node a.js', undefined],
+])('finds the program that reads times in `%s`', async (run, reader) => {
+  const files = {
+    'package.json': '{"scripts":{"a":"echo ${A}","b":"make -s"}}',
+    'outer.sh': 'sh inner.sh',
+    'inner.sh': 'make',
+    'a.js': '',
+  };
+  expect((await packIn(await folderWith(files), { run })).timeReader).toBe(reader);
+});
+
 it('names hidden settings before the files of tools, and a file that an input replaces', async () => {
   const files = { 'p/.git/': '', 'p/.gitignore': '', 'p/.cache/': '', 'p/.spiceinit': '', 'p/a': '1', a: '2' };
   const { leftOut } = await packIn(path.join(await folderWith(files), 'p'), { run: 'true', inputs: '../a', watch: false });
