@@ -118,7 +118,7 @@ const rules = [
         // Helpers that two actors share are kept beside their main user.
         '^actors/quorum/(read-outputs|refusal-quota)\\.ts$',
         '^actors/job/(grant-access|job-pools)\\.ts$',
-        '^actors/model-pool/choose-context\\.ts$',
+        '^actors/model-pool/(choose-context|server-variants)\\.ts$',
         '^actors/tenant/attempt-key\\.ts$',
         '^actors/retention/sweep\\.ts$',
       ],

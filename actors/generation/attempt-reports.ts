@@ -1,4 +1,5 @@
 import { MAX_SIGNING_MS, type SeenAnswer } from '#actors/audit/answers.protocol.ts';
+import { CONTEXT_MARGIN } from '#contract/inference/sampling.ts';
 import { stagesOf } from '#contract/inference/split-plan.ts';
 
 import type { GenerationAttempt } from './attempt.ts';
@@ -11,8 +12,6 @@ import type { Generation } from './generation.ts';
 
 /** Progress reports without output extend the first-token timeout to at most this multiple. */
 const MAX_TIMEOUT_EXTENSION = 10;
-/** Engines differ in how many tokens of a context they leave unused. */
-const CONTEXT_MARGIN = 8;
 
 type Report<K extends 'tokens' | 'values' | 'ending' | 'ended'> = Parameters<GenerationRef[K]>[0];
 type ReportedEnd = Pick<SeenAnswer, 'outcome' | 'routes'> & Pick<GenerationResult, 'signs'> & TokenUsage;
@@ -118,7 +117,8 @@ export class AttemptReports {
   /** Whether a smaller context has ended the reply, and not `maxTokens`. */
   #isCutEarly({ device }: GenerationAttempt, { outcome, promptTokens, completionTokens = 0 }: Omit<ReportedEnd, 'cachedTokens'>): boolean {
     const { args, work, log } = this.#generation;
-    const context = args.deviceLimits === undefined ? args.smallerContexts?.get(device) : undefined;
+    // A batch that keeps to one server moves to a larger one by itself.
+    const context = args.lane && args.deviceLimits ? undefined : args.smallerContexts?.get(device);
     if (outcome !== 'length' || context === undefined || !('request' in work)) return false;
     const written = Math.max(completionTokens, log.tokens.length);
     return written < work.request.sampling.maxTokens && promptTokens + written >= context - CONTEXT_MARGIN;

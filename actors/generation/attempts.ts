@@ -29,6 +29,8 @@ export class Attempts {
   #followsHang = false;
   /** Until the generation has no attempt, and the pool no other device. */
   #avoided: readonly string[];
+  /** The devices that the caller's pools rule out. */
+  outside: readonly string[] = [];
 
   constructor(generation: Generation, end: GenerationEnd) {
     this.#generation = generation;
@@ -198,7 +200,7 @@ export class Attempts {
   #isLargerDown({ promptTokens }: WorkFailure): boolean {
     const { largestOn, deviceLimits, contextSize = Infinity } = this.#generation.args;
     if (largestOn === undefined || largestOn.some((device) => this.#generation.history.unfit.has(device))) return false;
-    return deviceLimits === undefined && promptTokens < contextSize;
+    return deviceLimits === undefined && promptTokens < contextSize && largestOn.some((device) => !this.outside.includes(device));
   }
 
   #loseDevice(): void {

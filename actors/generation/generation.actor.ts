@@ -25,6 +25,7 @@ export const generationActor = defineActor({
     return {
       replica: (found) => attempts.granted(found),
       noReplica: (error) => attempts.denied(error),
+      outside: (devices) => void (attempts.outside = devices),
       queued: (pool) => attempts.queued(pool),
       gone: (ref) => attempts.gone(ref),
       preempt: () => attempts.preempt(),

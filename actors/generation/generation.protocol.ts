@@ -22,6 +22,8 @@ export const GenerationProtocol = protocol('generation', {
   /** From the ModelPoolActor: the granted replica and its model file, or the reason why there is none. */
   replica: tell<{ device: string; ref: DeviceRef; pool: ModelPoolRef; file: string }>(),
   noReplica: tell<GridError>(),
+  /** Precedes `noReplica` if the device pools of the request rule out some devices. */
+  outside: tell<readonly string[]>(),
   /** The request was forwarded to this pool. The generation watches it, because a pool keeps its queue only in memory. */
   queued: tell<ModelPoolRef>(),
   /** The given actor no longer knows the generation: it has ended or restarted. */

@@ -1,5 +1,6 @@
 import { ASK } from '#actors/ask-deadlines.ts';
 import type { ModelsRef } from '#actors/model-pool/model-pool.protocol.ts';
+import { largestServersOf, smallerContextsOf } from '#actors/model-pool/server-variants.ts';
 import { defineActor } from '#runtime/actor/actor.ts';
 import { GridError } from '#runtime/errors.ts';
 
@@ -38,6 +39,8 @@ export const revivedGenerationActor = defineActor({
         pool: found.pool,
         modelFile: file,
         drafts,
+        largestOn: largestServersOf(found),
+        smallerContexts: smallerContextsOf(found),
         revived: { ...revived, pool: local.pool },
       });
     return giveUp(new GridError('NOT_FOUND', `model ${model} was deleted or replaced`));

@@ -34,13 +34,15 @@ export class PeerPools {
 
   /** Sends the request to the first live pool. If there is none, its generation is told why it has no replica. */
   forward({ since, ...request }: Acquirer & { readonly since?: number }, pools: readonly ModelPoolRef[]): void {
-    const { context, replicas, splits, servers } = this.#parts;
+    const { context, hosts, replicas, splits, servers } = this.#parts;
     const asked = [...new Set([...(request.asked ?? []), context.self])];
     const splitFailure = splits.failure ?? request.splitFailure;
     const waited = since !== undefined && { waitedMs: context.clock.now() - since };
     if (acquireAny({ ...request, ...waited, asked, splitFailure }, pools) !== undefined) return;
     // An audit, or a completion that looks for a second machine, is not reported as a request that lacks a machine.
     if (request.readyOnly !== true && request.exclude.length === 0) this.#waits.refused(request);
+    const outside = hosts.outside([request.scope]);
+    if (outside.length > 0) request.owner.outside(outside);
     request.owner.noReplica(servers?.whyNot(request.scope) ?? replicas.whyNot(request, splits.whyNot(splitFailure)));
   }
 

@@ -4,6 +4,8 @@ import { Count, Token } from './token-fields.ts';
 
 /** The `maxTokens` of a completion that runs until the model stops or the context is full. */
 export const NO_TOKEN_LIMIT = 1_000_000;
+/** A server may end an answer this many tokens before the end of its context. */
+export const CONTEXT_MARGIN = 8;
 
 /** OpenAI's default for the `max_tokens` of a text completion. */
 export const DEFAULT_TEXT_TOKENS = 16;

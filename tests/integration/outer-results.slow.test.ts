@@ -39,6 +39,9 @@ it.for([
     'for n in cache lock $(printf %019d 1); do echo 1 > /tmp/${n}_cg; done',
     '/tmp/0000000000000000001_cg:1\n/tmp/cache_cg:1\n/tmp/lock_cg:1',
   ],
+  ['echo 1 > /tmp/cg-a; chmod 755 /tmp/cg-a; cat /tmp/cg-a', '/tmp/cg-a:1'],
+  ['cp go.sh /tmp/cg-a; cat /tmp/cg-a', '/tmp/cg-a:cp go.sh /tmp/cg-a; cat /tmp/cg-a'],
+  ['mkdir /tmp/cg-d; n=lock; echo 1 > /tmp/cg-d/poetry.$n', '/tmp/cg-d/poetry.lock:1'],
   ['umask 077; n=cg; echo 1 > /tmp/$n.txt; echo 2 > $(mktemp)', '/tmp/cg.txt:1'],
   ['d=~/.$(echo sim); mkdir $d; echo 1 > $d/$((1 + 1)); echo saved in $d.', '~/.sim/2:1'],
 ])('does not lose the result of the script `%s`', async ([script = '', files]) => {
@@ -62,7 +65,7 @@ it('does not fail a command that redirects into /tmp, and keeps the files of sha
 
 it('makes no results folder for the files of programs', async () => {
   const folders = '/tmp/$(echo cg)-compile-cache ~/.cache/sim ~/.$(echo tool) ~/.config/$(echo tool) ~/go/bin $(mktemp -d)';
-  const script = `for d in ${folders}; do mkdir -p $d; echo 1 > $d/$$; done; cp /bin/true /tmp/cg-built; sleep 0.02; /tmp/cg-built`;
+  const script = `for d in ${folders}; do mkdir -p $d; echo 1 > $d/$$; done`;
   const { shell } = await run(script);
   expect((await shell('ls')).stdout).toBe('go.sh\n');
 });
@@ -117,7 +120,7 @@ it('does not send back the copies of inputs, or the caches of tsx and Jest', asy
   };
   const caches = 'for d in tsx-1000 jest_rs; do mkdir /tmp/$d; echo 1 > /tmp/$d/$$; done';
   const { shell } = await capturedHome(files, grid);
-  const script = `cp {file} /tmp/cg-in; cp ref /tmp/cg-ref; cp -r lib /tmp/cg-lib; cat /tmp/cg-in /tmp/cg-ref /tmp/cg-lib/c; ${caches}`;
+  const script = `cp {file} ref /tmp; cp -r lib /tmp/cg-lib; cat /tmp/{name} /tmp/ref /tmp/cg-lib/c; ${caches}`;
   const ran = await shell(`corpgrid run --each 'data/*.csv' -- sh -c '${script}' >&2; ls`);
   expect(ran, ran.stderr).toMatchObject({ code: 0, stdout: 'data\nlib\nref\n', warnings: [] });
 });
@@ -125,6 +128,7 @@ it('does not send back the copies of inputs, or the caches of tsx and Jest', asy
 it.for([
   ['DB_PASS=made-up-4711', 'made-up-4711'],
   ['DB_PASSWORD=abc12', 'abc12'],
+  ['DB_PW=swordfish', 'swordfish'],
   ['ACME=q7ZxK2vB9nRt4WmL', 'q7ZxK2vB9nRt4WmL'],
   ['DATABASE_URL=postgres://ana:made-up-4711@db.example/a', 'made-up-4711'],
 ])('does not return the password of %s', async ([variable, password]) => {

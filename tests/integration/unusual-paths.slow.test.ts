@@ -75,9 +75,9 @@ describe('a withheld variable', () => {
   const PYTHON = 'import os\nprint(os.environ.get("API_KEY"))';
 
   it.for([
-    ['a large template', `(yes 'Set API_KEY first.' | head -5; seq 2000000; echo 'key: $API_KEY') > a.tmpl`, 'tail -1 a.tmpl'],
+    ['a large template', `(yes 'Set API_KEY first.' | head -5; seq 2000000; echo 'key: $API_KEY') > a.tmpl`, 'cksum a.tmpl'],
     ['a zip file', '/usr/bin/python3 -m zipapp src -c -p /usr/bin/python3 -o a.pyz', './a.pyz'],
-    ['a jar', String.raw`printf '\xca\xfe\xba\xbe\1\0\7API_KEY\1' > A.class; /usr/bin/python3 -m zipfile -c a.jar A.class`, 'wc -c a.jar'],
+    ['a jar', String.raw`printf '\xca\xfe\xba\xbe\1\0\7API_KEY\1' > A.class; /usr/bin/python3 -m zipfile -c a.jar A.class`, 'cksum a.jar'],
   ])('fails the run if only %s names it', async ([, make, command]) => {
     const { shell } = await capturedHome({ 'project/src/__main__.py': PYTHON }, grid);
     const ran = await shell(`${make}; ${WITH_KEY}; corpgrid run -- ${command}`);
@@ -86,7 +86,7 @@ describe('a withheld variable', () => {
 
   it('does not count in a large table, or in a damaged archive', async () => {
     const { shell } = await capturedHome({ 'project/a.zip': 'none' }, grid);
-    const ran = await shell(`(seq 300000; echo '"API_KEY"') > a.csv; ${WITH_KEY}; corpgrid run -- wc a.csv a.zip`);
+    const ran = await shell(`(seq 300000; echo '"API_KEY"') > a.csv; ${WITH_KEY}; corpgrid run -- cksum a.csv a.zip`);
     expect(ran, ran.stderr).toMatchObject({ code: 0, warnings: [] });
   });
 

@@ -2,8 +2,8 @@ import { MAX_BATCH_LINE_BYTES } from '#contract/inference/batch-limits.ts';
 import { joinChunks } from '#runtime/chunks/fixed-parts.ts';
 import { GridError, ifPossible } from '#runtime/errors.ts';
 import { isUtf8, path, readChunks, realpathSync, system } from '#runtime/files/file-platform.ts';
-
 import { isSecretFile } from '#runtime/secrets/looks-secret.ts';
+
 import { sizeText } from '../pack/amounts.ts';
 import { placeOf } from '../pack/find-inputs.ts';
 import { type LeftOut, REASONS, TOOL_FILE, unreadableReason } from '../pack/left-out.ts';

@@ -1,8 +1,8 @@
 import path from 'node:path';
 
 import type { Capture } from '#contract/environments/capture.ts';
-
 import { sharedPattern } from '#runtime/secrets/patterns.ts';
+
 import { listed, sizeText } from '../pack/amounts.ts';
 import type { CapturedTrees } from './captured-tree.ts';
 import type { StandIns } from './stand-ins.ts';

@@ -4,8 +4,8 @@ import { CAPTURED_ROOT } from '#contract/environments/capture.ts';
 import { isSystemPath } from '#contract/environments/machine-paths.ts';
 import type { Bundle } from '#contract/jobs/process-fields.ts';
 import { ifPossible } from '#runtime/errors.ts';
-
 import { startOf } from '#runtime/secrets/looks-secret.ts';
+
 import type { SystemTree } from '../installed/system-tree.ts';
 import { pathBelow } from '../pack/find-inputs.ts';
 import { packTree } from '../pack/pack-tree.ts';

@@ -2,8 +2,8 @@ import { lstatSync } from 'node:fs';
 
 import type { CaptureIndex } from '#contract/environments/capture.ts';
 import { ifPossible } from '#runtime/errors.ts';
-
 import { isPackageFile } from '#runtime/secrets/looks-secret.ts';
+
 import type { SystemTree } from '../installed/system-tree.ts';
 
 /** Of an installed project, or of an interpreter. */

@@ -5,8 +5,8 @@ import { isSystemPath, surroundingsOf } from '#contract/environments/machine-pat
 import { ifPossible } from '#runtime/errors.ts';
 import { literalStartOf } from '#runtime/files/glob.ts';
 import { parentsOf } from '#runtime/files/relative-path.ts';
-
 import { isPackageFile } from '#runtime/secrets/looks-secret.ts';
+
 import { INSTALLED } from '../missed/counted-paths.ts';
 import { excludedAnywhereBy, excludedBy, excludedOutsideBy } from '../pack/excluded.ts';
 import { pathBelow, withRealParent } from '../pack/find-inputs.ts';

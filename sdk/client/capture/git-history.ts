@@ -5,9 +5,9 @@ import { MIB } from '#contract/primitives.ts';
 import { ifPossible } from '#runtime/errors.ts';
 import { parentsOf } from '#runtime/files/relative-path.ts';
 import { readScan, writeScan } from '#runtime/files/scan-cache.ts';
-
-import { PATTERNS } from '#runtime/secrets/patterns.ts';
 import { isPackageSource, isSecretFile, START_BYTES, textOf } from '#runtime/secrets/looks-secret.ts';
+import { PATTERNS } from '#runtime/secrets/patterns.ts';
+
 import { askGit, runGit } from '../pack/workdir/user-setup.ts';
 import type { CaptureBase } from './capture-base.ts';
 import { cacheName } from './capture-list.ts';

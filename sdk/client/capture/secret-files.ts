@@ -2,8 +2,8 @@ import { lstatSync } from 'node:fs';
 
 import { ifPossible } from '#runtime/errors.ts';
 import { isShipped } from '#runtime/os/debian-packages.ts';
-
 import { isPackageSource, isSecretFile, startOf } from '#runtime/secrets/looks-secret.ts';
+
 import { type FoundFile, foundFile } from '../pack/found-file.ts';
 
 /** What the distribution has installed. */

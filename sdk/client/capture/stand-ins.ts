@@ -7,8 +7,8 @@ import { sha256Of } from '#runtime/files/file-platform.ts';
 import type { Entry } from '#runtime/files/file-entry.ts';
 import { encodeListing, MAX_FILE_SET_ENTRIES, sortEntries } from '#runtime/files/file-set.ts';
 import { linkProblem, pathProblem } from '#runtime/files/relative-path.ts';
-
 import { isSecretName, isSecretPath } from '#runtime/secrets/looks-secret.ts';
+
 import type { SystemTree } from '../installed/system-tree.ts';
 import { isCapturedInAdvance } from '../pack/capture-obstacle.ts';
 import { pathBelow } from '../pack/find-inputs.ts';

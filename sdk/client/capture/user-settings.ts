@@ -8,9 +8,9 @@ import type { FileWork } from '#contract/jobs/job-file.ts';
 import { VariableName } from '#contract/jobs/process-fields.ts';
 import { GridError, ifPossible } from '#runtime/errors.ts';
 import { CACHE_FOLDER, ROOT } from '#runtime/programs/locations.js';
-
 import { isSecretVariable } from '#runtime/secrets/looks-secret.ts';
 import { sharedPattern } from '#runtime/secrets/patterns.ts';
+
 import { searchedFolders, type Variables } from '../installed/locate-program.ts';
 import type { PackedEnvironment } from '../pack/environment/packed-environment.ts';
 import { repositoryOf } from '../pack/git-ignore.ts';

@@ -3,8 +3,8 @@ import path from 'node:path';
 
 import { MIB } from '#contract/primitives.ts';
 import { ifPossible } from '#runtime/errors.ts';
-
 import { isPackageFile } from '#runtime/secrets/looks-secret.ts';
+
 import { sharedReason } from '../installed/installation-folder.ts';
 import { isPersonalFolder } from '../pack/workdir/user-setup.ts';
 

@@ -14,8 +14,8 @@ import { parseJson } from '#contract/json-value.ts';
 import { GridError, ifPossible } from '#runtime/errors.ts';
 import { shellWord } from '#runtime/os/shell-word.ts';
 import { ROOT } from '#runtime/programs/locations.js';
-
 import { isPackageSource, isSecretFile, startOf } from '#runtime/secrets/looks-secret.ts';
+
 import { listed } from '../pack/amounts.ts';
 import { captureObstacle } from '../pack/capture-obstacle.ts';
 import { startedPrograms } from '../pack/command-review.ts';

@@ -7,8 +7,8 @@ import { EnvironmentError, totalSize } from '#runtime/environments/manifest.ts';
 import { GridError, ifPossible } from '#runtime/errors.ts';
 import { installedPackages, settingsOf } from '#runtime/os/debian-packages.ts';
 import { shellWord } from '#runtime/os/shell-word.ts';
-
 import { startOf } from '#runtime/secrets/looks-secret.ts';
+
 import { counted, listed, sizeText } from '../pack/amounts.ts';
 import type { PackedEnvironment } from '../pack/environment/packed-environment.ts';
 import type { Packing } from '../pack/packing.ts';

@@ -3,8 +3,8 @@ import { statSync } from 'node:fs';
 import path from 'node:path';
 
 import { GridError, ifPossible } from '#runtime/errors.ts';
-
 import { isSecretFile, startOf } from '#runtime/secrets/looks-secret.ts';
+
 import type { Packing } from '../pack/packing.ts';
 import { Scan } from '../pack/scan/scan.ts';
 import type { FoundFile } from '../pack/walk-files.ts';

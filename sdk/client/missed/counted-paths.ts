@@ -3,8 +3,8 @@ import path from 'node:path';
 
 import { isHomeCache, isOnWayOrIn, isSystemPath, surroundingsOf } from '#contract/environments/machine-paths.ts';
 import { ifPossible } from '#runtime/errors.ts';
-
 import { isSecretPath } from '#runtime/secrets/looks-secret.ts';
+
 import { pathBelow } from '../pack/find-inputs.ts';
 import type { JobOrigin } from '../pack/job-origin.ts';
 

@@ -3,11 +3,11 @@ import path from 'node:path';
 
 import { isSystemPath } from '#contract/environments/machine-paths.ts';
 import { shellWord } from '#runtime/os/shell-word.ts';
+import { isPackageFile, isSecretPath } from '#runtime/secrets/looks-secret.ts';
 
 import { readCaptureList } from '../capture/capture-list.ts';
 import type { Difference } from '../capture/checked-shard.ts';
 import { SecretFiles } from '../capture/secret-files.ts';
-import { isPackageFile, isSecretPath } from '#runtime/secrets/looks-secret.ts';
 import { sharedReason } from '../installed/installation-folder.ts';
 import { pathBelow } from '../pack/find-inputs.ts';
 import type { JobOrigin } from '../pack/job-origin.ts';

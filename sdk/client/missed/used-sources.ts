@@ -1,15 +1,14 @@
 import path from 'node:path';
 
-import { z } from 'zod';
-
 import { MIB } from '#contract/primitives.ts';
 import { ifPossible } from '#runtime/errors.ts';
 import { openSync } from '#runtime/files/file-platform.ts';
 import { pathProblem } from '#runtime/files/relative-path.ts';
-
-import { sharedPattern } from '#runtime/secrets/patterns.ts';
 import { isPackageFile } from '#runtime/secrets/looks-secret.ts';
+import { sharedPattern } from '#runtime/secrets/patterns.ts';
+
 import type { JobOrigin } from '../pack/job-origin.ts';
+import { scriptsNamedBy } from '../pack/sources/package-scripts.ts';
 import type { LocalDisk, LocalFile } from './local-disk.ts';
 
 /** No sandbox sees a program read a variable, or Python pass over a module. So the command and the sources that a shard used are searched. */
@@ -35,13 +34,15 @@ const MAX_TEXT_BYTES = 16 * MIB;
 /** With such a command or source, a shard's own file may be a program or a template. With any other it is data, unless it has settings. */
 const INTERPRETS = [
   /(^|[;&|] *|(?<![\w.-])((ba|da|z)?sh|python[\d.]*|-jar|-cp) +(-\w+ +)*)["']?(\.\/)?\{file\}/m,
-  /\b(envsubst|expandvars|eval|erb|load_dotenv|Template)\b|(^|[;&|'" ])(source|\.) +["']?(\.\/)?[${]/m,
+  /\b(envsubst|expandvars|erb)\b|\b(load_dotenv|Template)\([^)]|(^|[;&|'"\s])(source|eval|\.) +["']?[\w./-]*[${]/m,
 ];
 const OWN_SETTINGS =
   /\.(toml|ini|cfg|cnf|conf(ig)?|properties|ya?ml|env|tf|json[c5]|j2|jinja2?|tm?pl|template|in|erb)$|(conf|setting|param).*\.(json|xml)$/i;
 /** These programs take no file for code. */
 const PLAIN_TOOL =
-  /^(cat|wc|gzip|bzip2|xz|zstd|grep|sed|sort|uniq|head|tail|cut|tr|cp|mv|mkdir|echo|diff|iconv|md5sum|sha\d+sum|jq(?!.* -\w*-?f))\b(?![./-])/;
+  /^(cat|wc|gzip|bzip2|xz|zstd|grep|sed|sort|uniq|head|tail|cut|tr|cp|mv|mkdir|echo|diff|iconv|md5sum|sha\d+sum|jq(?!.* -\w*-?f))(?=\s|$)/;
+/** In data of these types, only a value such as `"${NAME}"` is a variable. */
+const RECORDS = /\.(json|xml)$/;
 const ARCHIVE = /\.([jw]ar|zip|pyz|egg)$/;
 const MAX_EXCERPTS = 1000;
 const COMPILED = /^(\x7fELF|\xca\xfe\xba\xbe)/;
@@ -49,8 +50,6 @@ const COMPILED = /^(\x7fELF|\xca\xfe\xba\xbe)/;
 const SHELL_SCRIPT = /(?<=\b(?:(?:ba|da|z)?sh|source) +(?:-\w+ +)*)[\w.][\w./-]*/g;
 const IMPORT =
   /(?:^|[;:"'])[ \t]*(?:from +(\w+)[\w.]* +import|import +([\w., ]+))|(?:import_module|find_spec|__import__)\(["'](\w+)| -m +(\w+)/gm;
-
-const Scripts = z.object({ scripts: z.record(z.string(), z.string()) });
 
 export interface Needs {
   /** Of the job's withheld variables. */
@@ -124,7 +123,7 @@ export class UsedSources {
     const { dir, name, ext } = path.parse(path.resolve(this.#origin.root, subject));
     const names = name === '*' ? this.#disk.namesIn(dir).filter((each) => path.extname(each) === ext) : [name + ext];
     const isSkipped = (each: string): boolean =>
-      DOCUMENTATION.test(each) || (!interprets && this.#dataFiles.has(path.posix.join(subject, '..', each)));
+      DOCUMENTATION.test(each) || (!interprets && !RECORDS.test(each) && this.#dataFiles.has(path.posix.join(subject, '..', each)));
     const files = names.flatMap((each) => (isSkipped(each) ? [] : (this.#disk.find(path.join(dir, each)) ?? [])));
     return files.filter(({ stats }) => ARCHIVE.test(ext) || stats.size <= (DATA.name.test(ext) ? DATA.minBytes : MAX_TEXT_BYTES));
   }
@@ -136,7 +135,8 @@ export class UsedSources {
     if (known !== undefined || ARCHIVE.test(subject)) return known ?? [];
     const variables = this.#filesOf(subject, interprets).flatMap((file) => {
       const text = ifPossible(() => excerptOf(file, this.#origin.withheldVariables ?? [])) ?? '';
-      return this.#unsetIn(text).filter((variable) => refersTo(variable, text));
+      const isData = !interprets && this.#dataFiles.has(path.posix.join(subject, '..', path.basename(file.real)));
+      return this.#unsetIn(text).filter((variable) => (isData ? isWholeValue : refersTo)(variable, text));
     });
     this.#knownTexts.set(key, [...new Set(variables)]);
     return variables;
@@ -155,13 +155,17 @@ export class UsedSources {
     if (known !== undefined) return known;
     const { command = '' } = this.#origin;
     const isPackage = path.posix.basename(name) === 'package.json';
-    const text = name === '' ? command : isPackage ? scriptsNamedBy(command, this.#textOf(name)) : this.#textOf(name);
+    const text = name === '' ? command : isPackage ? scriptsNamedBy(command, () => this.#textOf(name)) : this.#textOf(name);
     const unset = this.#unsetIn(text.includes('BaseSettings') ? text.toUpperCase() : text);
     const firstLine = text.slice(0, 200).split('\n', 1).join('');
     const expands = this.#scripts.includes(name) || [name, firstLine].some((each) => EXPANDS_VARIABLES.test(each));
     const variables = name === '' || isPackage ? unset.filter((each) => hasWord(text, each)) : variablesReadBy(name, text, unset, expands);
     const isPython = name === '' || name.endsWith('.py') || /^#!.*python/.test(firstLine);
-    const needs = { variables, modules: isPython ? modulesImportedBy(text) : [], interprets: INTERPRETS.some((each) => each.test(text)) };
+    const needs = {
+      variables,
+      modules: isPython ? modulesImportedBy(text) : [],
+      interprets: INTERPRETS.some((each) => each.test(withoutComments(text))),
+    };
     this.#known.set(name, needs);
     return needs;
   }
@@ -199,18 +203,6 @@ function modulesImportedBy(text: string): string[] {
 
 const hasWord = (text: string, word: string): boolean => new RegExp(String.raw`\b${word}\b`).test(text);
 
-/** The scripts of a package.json that this command starts, directly or through each other. */
-function scriptsNamedBy(command: string, json: string): string {
-  const scripts = Object.entries(ifPossible(() => Scripts.parse(JSON.parse(json)).scripts) ?? {});
-  const started = /\b(p?npm|yarn|bun)\b|--run\b/.test(command) ? [command] : [];
-  for (const text of started) {
-    const words = new Set(text.match(/[\w:.-]+/g));
-    const named = scripts.filter(([name]) => words.has(name) || words.has(name.replace(/^(pre|post)/, '')));
-    started.push(...named.map(([, script]) => script).filter((script) => !started.includes(script)));
-  }
-  return started.slice(1).join('\n');
-}
-
 function variablesReadBy(name: string, text: string, mentioned: readonly string[], expands: boolean): string[] {
   if (mentioned.length === 0) return [];
   const has = (pattern: string, flags?: string): boolean => new RegExp(pattern, flags).test(code);
@@ -238,6 +230,9 @@ function isExpanded(variable: string, script: string): boolean {
   const untilUse = script.slice(0, `${script}\n`.indexOf('\n', usedAt));
   return usedAt >= 0 && !new RegExp(String.raw`^(export )?${variable} *:?=(?!.*${use})`, 'm').test(untilUse);
 }
+
+const isWholeValue = (variable: string, text: string): boolean =>
+  new RegExp(String.raw`(?<!\\)[">]\$\{?${variable}(:[^}]*)?\}?["<]`).test(text);
 
 /** Settings and templates have no common syntax. A variable counts where it is expanded or is a whole value, but not as a word of a sentence. */
 function refersTo(variable: string, text: string): boolean {

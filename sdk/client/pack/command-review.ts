@@ -7,6 +7,7 @@ import { isExecutable } from '#runtime/files/executable.ts';
 import { openSync, path, realpathSync, statSync } from '#runtime/files/file-platform.ts';
 
 import type { Packing } from './packing.ts';
+import { scriptsNamedBy } from './sources/package-scripts.ts';
 import { systemWarnings } from './system-warnings.ts';
 import { gridWarnings } from './value-doubts.ts';
 import { type FoundFile, isFolder } from './walk-files.ts';
@@ -46,7 +47,8 @@ export function reviewCommand(packing: Packing, job: FileWork, shardFiles: reado
   const scripts = commands.flatMap((words) => scriptOf(reviewed, words) ?? []);
   // A captured command has its user's files and settings.
   const isCaptured = job.environment !== false && job.environment?.capture === true;
-  const text = withPackageScripts(root, commandSources(packing, job).join('\n'));
+  const sources = commandSources(packing, job).join('\n');
+  const text = `${sources}\n${scriptsNamedBy(sources, () => startOf(path.join(root, 'package.json')))}`;
   packing.timeReader = TIME_READER.exec(text.replaceAll(/^\s*#.*/gm, ''))?.[0].replace(/\s+/, ' ');
   const isForLinux = job.constraints?.os?.includes('win32') !== true;
   const { labels } = packing.options;
@@ -54,13 +56,6 @@ export function reviewCommand(packing: Packing, job: FileWork, shardFiles: reado
   const ofSyntax = [...values, ...(isForLinux ? scripts.flatMap((script) => scriptWarnings(script, isRepaired)) : [])];
   if (isCaptured) return ofSyntax;
   return [...ofSyntax, ...systemWarnings(job, root, commands.flat(), reviewed.sent, labels)];
-}
-
-/** A command that starts a script of package.json may run any of them. */
-function withPackageScripts(root: string, text: string): string {
-  if (!/\b(p?npm|yarn|bun)\b|--run\b/.test(text)) return text;
-  const manifest = ifPossible(() => startOf(path.join(root, 'package.json'))) ?? '';
-  return `${text}\n${/"scripts"\s*:\s*\{("(\\.|[^"\\])*"|[^"}])*/.exec(manifest)?.[0] ?? ''}`;
 }
 
 /** The words of each simple command. Shell text is split roughly, and without the files that it redirects output to. */

@@ -16,8 +16,8 @@ import { encodeListing, FileSetError, MAX_FILE_SET_ENTRIES, sortEntries } from '
 import { linkProblem, outputPathProblem, parentsOf } from '#runtime/files/relative-path.ts';
 import type { Spool } from '#runtime/files/spool.ts';
 import { TarReader } from '#runtime/files/tar-reader.ts';
-
 import { isPackageSource, isSecretFile, START_BYTES, textOf } from '#runtime/secrets/looks-secret.ts';
+
 import { counted, sizeText } from './amounts.ts';
 import type { PlacedSet } from './pack-tree.ts';
 import type { Packing } from './packing.ts';

@@ -157,7 +157,10 @@ export async function packPresentFiles(client: GridClient, job: JobSummary, file
         ...(shardFiles.length > 0 && !hasAllShards ? [`${SHARD_FILES} (${why(shardFiles)})`] : []),
         ...(keptFiles.length > 0 ? [`${listed(keptFiles)} (changed by --apply)`] : []),
       ],
-      times: replaced.size === inputs.size && (hasAllShards || shardFiles.length === 0) ? packTimes(packing) : undefined,
+      times:
+        replaced.size === inputs.size && (hasAllShards || shardFiles.length === 0)
+          ? packTimes(packing, recallOrigin(job.id)?.lacksTimes)
+          : undefined,
       packing,
     };
   } catch (error) {

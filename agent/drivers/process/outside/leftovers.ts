@@ -24,7 +24,7 @@ export const WITHOUT_DATA = [
 ];
 const SOFTWARE_IN_HOME = /^(go|Library|\.local\/(bin|lib\w*))$/;
 /** Hidden entries, locks and libraries. */
-export const OF_PROGRAM = /^\.|\.(lock|lck|pid|tmp|so)$/;
+const OF_PROGRAM = /^\.|\.(lock|lck|pid|tmp|so)$/;
 const CACHE_FOLDER = /(^|[._-])caches?(-\d+)?$|^(torchinductor_|jest_|tsx-\d+$)/i;
 /** The default names of `mktemp` and its relatives, which tell a user nothing. */
 const TEMPORARY_NAME = /^(tmp\.[A-Za-z\d]{10}|tmp[a-z\d_]{8}(\.\w+)?|Rtmp\w{6}|pytest-of-.+|go-build\d+)$/;
@@ -33,8 +33,8 @@ const LOG = /(^|[._-])(logs?|(std)?err)$/i;
 export interface Leftover extends LeftFile {
   /** The outermost of its folders that the command may have made, or else the file. */
   readonly top: string;
-  /** The names on its path that are typical of the files that programs keep for themselves. */
-  readonly doubts: readonly string[];
+  /** The name of `top` is typical of the files that programs keep for themselves. */
+  readonly isDoubtful: boolean;
   /** Only its owner may read it, or one of its folders. */
   readonly isPrivate: boolean;
   /** By its name, or that of a folder. */
@@ -55,14 +55,14 @@ export interface LeftoverSearch extends Pick<TreeFiles, 'tmp' | 'outside' | 'rea
   readonly isInput: (seenAs: string, stats: Stats) => boolean;
 }
 
-type Folder = Pick<Leftover, 'seenAs' | 'top' | 'doubts' | 'isLog' | 'isPrivate'>;
+type Folder = Pick<Leftover, 'seenAs' | 'top' | 'isDoubtful' | 'isLog' | 'isPrivate'>;
 
 /** Under a private umask, the mode says nothing. */
 function isPrivate({ mode }: Stats, { umask = 0 }: LeftoverSearch): boolean {
   return (mode & 0o044) === 0 && (umask & 0o044) !== 0o044;
 }
 
-/** It follows no link, and leaves out empty files, caches, and programs that the command has built and started. */
+/** It follows no link, and leaves out empty files and caches. */
 export async function findLeftovers(search: LeftoverSearch): Promise<Leftover[]> {
   const { tmp, outside, readyMs = 0, home, unread, isInput } = search;
   const ofTools = ['.config', '.local/share'].map((name) => `${home}/${name}`);
@@ -77,7 +77,7 @@ export async function findLeftovers(search: LeftoverSearch): Promise<Leftover[]>
   }
 
   const found: Leftover[] = [];
-  const folders: Folder[] = [{ seenAs: outside === undefined ? '/tmp' : '', top: '', doubts: [], isLog: false, isPrivate: false }];
+  const folders: Folder[] = [{ seenAs: outside === undefined ? '/tmp' : '', top: '', isDoubtful: false, isLog: false, isPrivate: false }];
   for (const folder of folders) {
     const names = ifPossible(() => readdirSync(onDisk(folder.seenAs))) ?? [];
     if (folder.top !== '' && names.some((name) => CACHE_TAGS.has(name))) continue;
@@ -93,19 +93,18 @@ export async function findLeftovers(search: LeftoverSearch): Promise<Leftover[]>
       if (stats === undefined || isHomeCache(inHome) || SOFTWARE_IN_HOME.test(inHome)) continue;
       if (TEMPORARY_NAME.test(name) && (stats.mode & 0o044) === 0 && !(await search.isWritten(name))) continue;
       if (WITHOUT_DATA.some((pattern) => pattern.test(stats.isDirectory() ? `${seenAs}/` : seenAs))) continue;
-      const isDoubtful = OF_PROGRAM.test(name) || (stats.isDirectory() && CACHE_FOLDER.test(name)) || ofTools.includes(folder.seenAs);
-      const doubts = isDoubtful ? [...folder.doubts, name] : folder.doubts;
+      const isOfProgram = OF_PROGRAM.test(name) || (stats.isDirectory() && CACHE_FOLDER.test(name)) || ofTools.includes(folder.seenAs);
+      const isDoubtful = folder.top === '' ? isOfProgram : folder.isDoubtful;
       const entry = {
         seenAs,
         top: folder.top || seenAs,
-        doubts,
+        isDoubtful,
         isLog: folder.isLog || LOG.test(name),
         isPrivate: folder.isPrivate || isPrivate(stats, search),
       };
       if (stats.isDirectory()) folders.push(entry);
       if (!stats.isFile() || stats.size === 0 || (outside !== undefined && stats.ctimeMs < readyMs) || isInput(seenAs, stats)) continue;
-      const file = { ...entry, location: onDisk(seenAs), stats, isRead: isRead(seenAs, stats) };
-      if (!(file.isRead && stats.mode & 0o100)) found.push(file);
+      found.push({ ...entry, location: onDisk(seenAs), stats, isRead: isRead(seenAs, stats) });
     }
   }
   return found.sort((a, b) => (a.seenAs < b.seenAs ? -1 : 1));

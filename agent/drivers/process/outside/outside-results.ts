@@ -11,10 +11,10 @@ import { parentsOf } from '#runtime/files/relative-path.ts';
 import type { LeftFiles, PreparedProcess } from '../../driver.ts';
 import { maskText } from '../mask-secrets.ts';
 import type { BorrowedSandbox } from '../sandbox-pool.ts';
-import { findLeftovers, type Leftover, OF_PROGRAM } from './leftovers.ts';
+import { findLeftovers, type Leftover } from './leftovers.ts';
 import { writesBehindLinks } from './linked-writes.ts';
 import { leadsToUser, outerWrites } from './outer-writes.ts';
-import { credentialsOf, returnedLeftovers } from './returned-leftovers.ts';
+import { credentialsOf, isHidden, returnedLeftovers } from './returned-leftovers.ts';
 import { presentLinksOf, sharedLinksOf } from './shared-links.ts';
 import { commandText, type Ended, WrittenNames } from './written-names.ts';
 
@@ -130,14 +130,23 @@ function leftoversOf(borrowed: BorrowedSandbox, { observed }: Ended, names: Writ
 const startsLikeUser = ({ captured }: BorrowedSandbox, { session }: PreparedProcess): boolean =>
   captured !== undefined && captured.view.scope !== 'project' && session === undefined;
 
-/** The leftovers of a job with declared outputs that look like results. */
+/** The leftovers that look like results, for a command that gets none of them. A private one may come from `mktemp`. */
+async function likelyResults(borrowed: BorrowedSandbox, process: PreparedProcess, ended: Ended): Promise<Leftover[]> {
+  const names = new WrittenNames(borrowed, process, ended);
+  const command = commandText(borrowed, process);
+  const likely: Leftover[] = [];
+  for (const file of await leftoversOf(borrowed, ended, names)) {
+    const { seenAs, top, isDoubtful, isPrivate, isLog } = file;
+    const isChosen = isDoubtful ? seenAs !== top && command.includes(seenAs) : !isPrivate || (await names.has(path.posix.basename(top)));
+    if (isChosen && !isLog) likely.push(file);
+  }
+  return likely;
+}
+
+/** For a job with declared outputs. */
 async function unreturnedResults(borrowed: BorrowedSandbox, process: PreparedProcess, ended: Ended): Promise<string[]> {
   if (!startsLikeUser(borrowed, process) || process.collect === undefined) return [];
-  const command = commandText(borrowed, process);
-  const isNamed = (seenAs: string): boolean => command.includes(seenAs) && !OF_PROGRAM.test(path.posix.basename(seenAs));
-  const all = await leftoversOf(borrowed, ended, new WrittenNames(borrowed, process, ended));
-  const unread = all.filter(({ isLog, isRead }) => !isLog && !isRead);
-  return unread.flatMap(({ seenAs, doubts, isPrivate }) => ((doubts.length === 0 && !isPrivate) || isNamed(seenAs) ? seenAs : []));
+  return (await likelyResults(borrowed, process, ended)).flatMap(({ seenAs, isRead }) => (isRead ? [] : seenAs));
 }
 
 /** `LeftFiles.leftovers` of a successful command. `log` gets a line about what is left out. */
@@ -154,7 +163,7 @@ export function leftoverSource(
     for (const file of await leftoversOf(borrowed, ended, names)) if (await names.isNamed(file)) named.push(file);
     const { files, withCredentials } = await returnedLeftovers(named, borrowed, process);
     const shown = ({ seenAs }: Leftover): string => maskText(seenAs, credentialsOf(process));
-    const result = withCredentials.find(({ isRead, isLog, doubts }) => !isRead && !isLog && doubts.length === 0);
+    const result = withCredentials.find((file) => !file.isRead && !file.isLog && !isHidden(file));
     if (result !== undefined) refuse(shown(result), 'looks secret', 'delete it, or write it to the working directory');
     if (withCredentials.length > 0)
       log(`${listOf(withCredentials.map(shown))} looks secret, and is not returned. To get it, write it to the working directory`);
@@ -169,10 +178,8 @@ export async function tmpWarnings(
   ended: Ended,
   hasResult: boolean,
 ): Promise<ShardWarning[]> {
-  const all = startsLikeUser(borrowed, process) ? [] : await leftoversOf(borrowed, ended, new WrittenNames(borrowed, process, ended));
-  const likely = all.filter(
-    ({ doubts, isLog, isRead, isPrivate }) => doubts.length === 0 && !isLog && !isPrivate && !(hasResult && isRead),
-  );
+  const all = startsLikeUser(borrowed, process) ? [] : await likelyResults(borrowed, process, ended);
+  const likely = all.filter(({ isDoubtful, isRead }) => !isDoubtful && !(hasResult && isRead));
   const left = likely.flatMap(({ seenAs, top }) => (/^\/tmp\/[^/]+$/.test(top) ? seenAs : []));
   const text = `the command wrote ${listOf(left)}, but /tmp is discarded. Write to the working directory`;
   return left.length === 0 ? [] : [{ code: 'temporary', text }];

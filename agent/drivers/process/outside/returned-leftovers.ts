@@ -4,7 +4,7 @@ import path from 'node:path';
 import { hashFile } from '#agent/bundle/fetch-object.ts';
 import { MIB } from '#contract/primitives.ts';
 import { resultEntryProblem } from '#runtime/files/file-set.ts';
-import { isSecretFile, isSecretVariable, startOf } from '#runtime/secrets/looks-secret.ts';
+import { isSecretFile, isSecretPath, isSecretVariable, startOf } from '#runtime/secrets/looks-secret.ts';
 
 import type { PreparedProcess } from '../../driver.ts';
 import { maskText } from '../mask-secrets.ts';
@@ -15,7 +15,11 @@ import { fileOf } from './written-names.ts';
 /** Chooses the leftovers that a result gets. Nothing tells a result from a scratch file for certain, so both return. */
 
 /** A switch or a mode, as in `USE_AUTH=true`. */
-const SETTING = /^(?!\w*(PASS|PWD|SECRET))\w+=[a-z]*$/i;
+const SETTING = /=(true|false|yes|no|on|off|none|basic|[01])$|^\w+_(TYPE|MODE|NAME|COLUMN|FIELD)=/i;
+/** A shorter value occurs in results by chance. */
+const MIN_DISTINCT_LENGTH = 8;
+/** A copy that is not compared returns. */
+const MAX_NAMESAKES = 4;
 
 /** The values of a job's secrets and secret-looking variables, with the password of a URL and the text that base64 stands for. */
 export function credentialsOf({ secrets = [], env }: PreparedProcess): string[] {
@@ -26,27 +30,34 @@ export function credentialsOf({ secrets = [], env }: PreparedProcess): string[] 
   });
 }
 
-/** Compares them with the shard's own files, and with the shared ones that the command names or that have the same name. */
-async function copiesOfInputs(files: Leftover[], { own, shared }: BorrowedSandbox, { argv = [] }: PreparedProcess): Promise<Set<Leftover>> {
-  const sizes = new Set(files.map(({ stats }) => stats.size));
-  if (sizes.size === 0) return new Set();
-  const named = argv.flatMap((text) => text.split(/[\s"';<]+/)).map((word) => shared.entries.get(word));
-  const names = new Set(files.map(({ seenAs }) => path.posix.basename(seenAs)));
-  const namesakes = shared.entries.values().filter((entry) => names.has(path.posix.basename(entry.path)));
-  const inputs = new Map<string, number>();
-  for (const { location, size } of [...own.entries.values(), ...named, ...namesakes].flatMap(fileOf))
-    if (sizes.has(size)) inputs.set(await hashFile(location), size);
-  const equalSizes = new Set(inputs.values());
+/** Those that the command has read, and that have the name and the bytes of an input. */
+async function copiesOfInputs(all: readonly Leftover[], { own, shared }: BorrowedSandbox): Promise<Set<Leftover>> {
+  const readTops = new Set(all.flatMap(({ top, isRead }) => (isRead ? top : [])));
+  const files = all.filter(({ top }) => readTops.has(top));
   const copies = new Set<Leftover>();
-  for (const file of files) if (equalSizes.has(file.stats.size) && inputs.has(await hashFile(file.location))) copies.add(file);
+  if (files.length === 0) return copies;
+  const inputs = Map.groupBy([...own.entries.values(), ...shared.entries.values()], (entry) => path.posix.basename(entry.path));
+  for (const file of files) {
+    const namesakes = (inputs.get(path.posix.basename(file.seenAs)) ?? []).flatMap(fileOf).filter(({ size }) => size === file.stats.size);
+    const hash = namesakes.length === 0 ? undefined : await hashFile(file.location);
+    for (const { location } of namesakes.slice(0, MAX_NAMESAKES)) if ((await hashFile(location)) === hash) copies.add(file);
+  }
   return copies;
 }
 
+export function isHidden({ seenAs, top, isDoubtful }: Leftover): boolean {
+  return isDoubtful || seenAs.includes('/.', top.length);
+}
+
 /** A command writes a key that it has fetched or decrypted to a file in order to read it, or keeps it in a hidden folder. */
-function isKeyFile({ seenAs, location, isRead, isPrivate, doubts }: Leftover, hasCredentials: boolean): boolean {
-  if (doubts.length === 0 && !(isRead && (hasCredentials || isPrivate))) return false;
+function isKeyFile(file: Leftover, hasCredentials: boolean): boolean {
+  const { seenAs, location, isRead, isPrivate } = file;
+  if (isHidden(file)) return isSecretFile(seenAs, startOf(location));
+  if (!isRead || !(hasCredentials || isPrivate)) return false;
   const start = startOf(location);
-  return isSecretFile(seenAs, start) || (hasCredentials && isPrivate && /^\S+\s*$/.test(start) && isSecretVariable('', start.trim()));
+  // A result may have a name such as `token_counts.txt`.
+  if (isSecretFile(`file${path.posix.extname(seenAs)}`, start)) return true;
+  return hasCredentials && (isPrivate || isSecretPath(seenAs)) && /^.{16,}\s*$/.test(start);
 }
 
 async function hasValue({ seenAs, location }: Leftover, values: readonly string[]): Promise<boolean> {
@@ -64,20 +75,16 @@ export async function returnedLeftovers(
   borrowed: BorrowedSandbox,
   process: PreparedProcess,
 ): Promise<{ readonly files: Leftover[]; readonly withCredentials: Leftover[] }> {
-  // A result may equal an input, so only a copy that was read, or is in a folder that was, counts as one.
-  const readTops = new Set(named.flatMap(({ top, isRead }) => (isRead ? top : [])));
-  const copies = await copiesOfInputs(
-    named.filter(({ top }) => readTops.has(top)),
-    borrowed,
-    process,
-  );
+  const copies = await copiesOfInputs(named, borrowed);
   const credentials = credentialsOf(process);
+  const distinct = credentials.filter((value) => value.length >= MIN_DISTINCT_LENGTH || process.secrets?.includes(value));
   const files: Leftover[] = [];
   const withCredentials: Leftover[] = [];
   const isStorable = ({ seenAs }: Leftover): boolean => resultEntryProblem({ type: 'folder', path: seenAs.slice(1) }) === null;
   // An unread file with an impossible name fails the shard, as in the working directory.
   for (const file of named.filter((each) => !copies.has(each) && (!each.isRead || isStorable(each)))) {
-    const isWithheld = isKeyFile(file, credentials.length > 0) || (credentials.length > 0 && (await hasValue(file, credentials)));
+    const values = file.isRead || isHidden(file) ? credentials : distinct;
+    const isWithheld = isKeyFile(file, credentials.length > 0) || (values.length > 0 && (await hasValue(file, values)));
     (isWithheld ? withCredentials : files).push(file);
   }
   return { files, withCredentials };

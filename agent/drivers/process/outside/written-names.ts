@@ -71,11 +71,11 @@ export class WrittenNames {
   }
 
   /** Whether a leftover is not a program's own file. */
-  async isNamed({ seenAs, doubts }: Leftover): Promise<boolean> {
-    if (doubts.length === 0) return true;
-    const words = await this.#words();
+  async isNamed({ seenAs, top, isDoubtful }: Leftover): Promise<boolean> {
     return (
-      doubts.every((name) => hasName(words, name)) || (path.posix.extname(seenAs) !== '' && hasName(words, path.posix.basename(seenAs)))
+      !isDoubtful ||
+      (await this.has(path.posix.basename(top))) ||
+      (path.posix.extname(seenAs) !== '' && (await this.has(path.posix.basename(seenAs))))
     );
   }
 }

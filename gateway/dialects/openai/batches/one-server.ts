@@ -2,6 +2,7 @@ import { z } from 'zod';
 
 import type { FoundModel, ModelServer } from '#actors/model-pool/model-pool.protocol.ts';
 import { HASHED_ORIGIN } from '#contract/agent/upstream-report.ts';
+import { CONTEXT_MARGIN } from '#contract/inference/sampling.ts';
 import type { Whole } from '#gateway/inference/http-reply.ts';
 import type { Host } from '#runtime/actor/host.ts';
 
@@ -14,8 +15,6 @@ const MAX_PATIENCE_MS = 60_000;
 const MIN_PATIENCE_MS = 15_000;
 /** Fewer lines may fail for reasons of their own. */
 const MIN_FAILING_LINES = 3;
-/** A server may end an answer this many tokens before the end of its context. */
-const CONTEXT_MARGIN = 8;
 
 const CutAnswer = z.object({
   choices: z.tuple([z.object({ finish_reason: z.literal('length') })]),

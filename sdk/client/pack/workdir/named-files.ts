@@ -3,8 +3,8 @@ import { declaredBy } from '#contract/jobs/results-layout.ts';
 import { ifPossible } from '#runtime/errors.ts';
 import { existsSync, path, realpathSync, statIfExists } from '#runtime/files/file-platform.ts';
 import { parentsOf } from '#runtime/files/relative-path.ts';
-
 import { isPackageFile } from '#runtime/secrets/looks-secret.ts';
+
 import { pathBelow, withRealParent } from '../find-inputs.ts';
 
 /** A file that the shell empties before the command starts. */

@@ -3,9 +3,9 @@ import { MIB } from '#contract/primitives.ts';
 import { GridError, ifPossible } from '#runtime/errors.ts';
 import { path, readText, sha256Of } from '#runtime/files/file-platform.ts';
 import { parentsOf } from '#runtime/files/relative-path.ts';
-
-import { PATTERNS } from '#runtime/secrets/patterns.ts';
 import { isPackageSource, isSecretFile, startOf } from '#runtime/secrets/looks-secret.ts';
+import { PATTERNS } from '#runtime/secrets/patterns.ts';
+
 import { listed } from '../amounts.ts';
 import { placeOf } from '../find-inputs.ts';
 import type { LeftOut } from '../left-out.ts';

@@ -135,6 +135,7 @@ describe.runIf(hasFullSandbox)('a command that starts as its user’s does', () 
 
   it('does not fail for scratch files and logs if it gets no file that it names', async () => {
     expect(await resultOf('echo 1 >/tmp/a; cat /tmp/a; echo 2 >/tmp/run.log', ['*.csv'])).toBe('');
+    expect(await resultOf('umask 077; echo 1 >/tmp/a', ['*.csv'])).toContain('/tmp/a outside the working directory');
     expect(await resultOf('echo 1 >/tmp/a', ['*.csv'])).toContain('/tmp/a outside the working directory');
   });
 

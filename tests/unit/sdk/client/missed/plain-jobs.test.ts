@@ -211,7 +211,7 @@ describe.runIf(process.platform === 'linux')('a plain job', () => {
     expect(await judge([[`text ${subject}`]], settings, { 'p/corpus/a.txt': 'echo $API_KEY' })).toMatch(message);
   });
 
-  it.each(['runs/a.yaml', 'configs/a.json', 'runs/a.j2', 'runs/a.ENV'])('searches the shard’s own file %s', async (name) => {
+  it.each(['runs/a.yaml', 'runs/a.json', 'runs/a.j2', 'runs/a.ENV'])('searches the shard’s own file %s', async (name) => {
     const settings = { withheldVariables: ['API_KEY'], command: 'train {file}', shardFiles: [name] };
     expect(await judge([[`text ${name}`]], settings, { [`p/${name}`]: '{"key": "${API_KEY}"}' })).toMatch(/needed the variable API_KEY/);
   });
@@ -221,9 +221,10 @@ describe.runIf(process.platform === 'linux')('a plain job', () => {
     ['python3 count.py {file}', 'source count.py', 'issues/1.json', /^$/],
     ['sh -c gzip -c {file} | wc -c', 'text a.yml', 'a.yml', /^$/],
     ['wc -l {file}', 'source a.sh', 'a.sh', /^$/],
+    ['sh -c sort=asc ./a.sh', 'source a.sh', 'a.sh', /needed the variable API_KEY/],
     ['sh -c cat {file} | sh', 'source a.sh', 'a.sh', /needed the variable API_KEY/],
   ])('judges the own file of `%s` by what reads it', async (command, used, name, message) => {
-    const files = { 'p/job.sh': 'source "$1"', 'p/count.py': 'print(1)', [`p/${name}`]: 'echo $API_KEY' };
+    const files = { 'p/job.sh': 'source "$1"', 'p/count.py': 'load_dotenv()\nmodel.eval()', [`p/${name}`]: 'echo $API_KEY' };
     const settings = { withheldVariables: ['API_KEY'], command, shardFiles: [name] };
     expect(await judge([[used, `text ${name}`]], settings, files)).toMatch(message);
   });

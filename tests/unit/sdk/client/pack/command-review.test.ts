@@ -37,7 +37,7 @@ describe('a script', () => {
 it.each([
   ['npm run b', 'make'],
   ['sh outer.sh', 'make'],
-  ['node a.js', undefined],
+  ['npm run a', undefined],
 ])('finds the program that reads times in `%s`', async (run, reader) => {
   const files = {
     'package.json': '{"scripts":{"a":"echo ${A}","b":"make -s"}}',
