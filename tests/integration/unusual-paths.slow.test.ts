@@ -96,3 +96,13 @@ describe('a withheld variable', () => {
     expect(await shell(`${WITH_KEY}; ${advice} run -- make`)).toMatchObject({ code: 0, stdout: '1\n', warnings: [] });
   });
 });
+
+it.for([
+  ['', 'echo 1'],
+  [', also in a repair', 'cat ../rate'],
+])('a look-up below a withheld file is no attempt to read it%s', async ([, more]) => {
+  const files = { 'project/.env': 'API_KEY=made-up-4711\n', 'project/go.sh': `test -e .env/pyvenv.cfg || ${more}`, rate: '1\n' };
+  const { shell } = await capturedHome(files, grid);
+  const ran = await shell('corpgrid run -- sh go.sh');
+  expect(ran, ran.stderr).toMatchObject({ code: 0, stdout: '1\n', warnings: [] });
+});

@@ -49,6 +49,8 @@ sub resolve {
     if ($is_folder{$next}) { $real = $next; next }
     return if $unvisited && $next =~ $unvisited;
     lstat $next or return $! == $ENOENT ? ('missing', $next, grep { $_ ne '' && $_ ne '.' } @names) : ();
+    # A path below a file fails whatever the file holds, as when pytest looks for .env/pyvenv.cfg.
+    return if $is_checked && -f _ && grep { $_ ne '' } @names;
     return 'file', $next unless -d _ || -l _;
     my $target = -l _ ? readlink $next : undef;
     return 'file', $next if $is_checked && $target eq $STAND_IN_TARGET;

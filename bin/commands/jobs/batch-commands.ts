@@ -209,7 +209,8 @@ async function readRequests(file: string): Promise<{ readonly content: Blob; rea
 
 /** @throws GridError BAD_REQUEST if the responses saved in this folder would overwrite the request file */
 async function refuseOverwritingRequests(requests: string, folder: string): Promise<void> {
-  const requestsPath = await realpath(requests);
+  // A pipe has no real path.
+  const requestsPath = await realpath(requests).catch(() => requests);
   for (const file of Object.values(responseFilesIn(folder))) {
     if ((await realpath(file).catch(() => null)) !== requestsPath) continue;
     throw new GridError('BAD_REQUEST', `the responses would overwrite the request file ${requests}`, {

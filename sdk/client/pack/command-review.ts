@@ -26,7 +26,8 @@ const PREFIX = /^(if|while|!|\{|xargs|timeout|stdbuf|-.*|\d+[smh]?)$/;
 const INTERPRETER = /^(python[\d.]*|Rscript|julia|node|perl|ruby)$/;
 const ENV_START = /^#!\s*\S*\/env +(?:-\S+ +)*(\S+)/;
 
-const TIME_READER = /\b(g?make|ninja|snakemake|rsync|cp\s+-\w*u\w*|ls\s+-\w*t\w*|getmtime|st_mtime)\b|(?<=\s)-(newer|mtime|mmin|nt|ot)\b/;
+const TIME_READER =
+  /\b(g?make|cmake\s+--build|rake|ninja|snakemake|rsync|cp\s+-\w*u\w*|ls\s+-\w*t\w*|getmtime|st_mtime)\b|(?<=\s)-(newer|mtime|mmin|nt|ot)\b/;
 
 /** A job's command, and the local files that it is sent. */
 interface ReviewedJob {
