@@ -118,7 +118,7 @@ const rules = [
         // Helpers that two actors share are kept beside their main user.
         '^actors/quorum/(read-outputs|refusal-quota)\\.ts$',
         '^actors/job/(grant-access|job-pools)\\.ts$',
-        '^actors/model-pool/(choose-context|server-variants)\\.ts$',
+        '^actors/model-pool/choose-context\\.ts$',
         '^actors/tenant/attempt-key\\.ts$',
         '^actors/retention/sweep\\.ts$',
       ],
@@ -150,7 +150,7 @@ const rules = [
     to: {
       path: '^runtime/',
       pathNot: [
-        '^runtime/(actor|chunks|environments|files|link|identity|net|observe|os|programs|release|tunnel)/',
+        '^runtime/(actor|chunks|environments|files|link|identity|net|observe|os|programs|release|secrets|tunnel)/',
         '^runtime/(host|errors|evict-oldest|listen-url|map-bounded|one-at-a-time|with-retries)\\.ts$',
       ],
     },

@@ -115,7 +115,7 @@ export class AttemptReports {
   }
 
   /** Whether a smaller context has ended the reply, and not `maxTokens`. */
-  #isCutEarly({ device }: GenerationAttempt, { outcome, promptTokens, completionTokens = 0 }: Omit<ReportedEnd, 'cachedTokens'>): boolean {
+  #isCutEarly({ device }: GenerationAttempt, { outcome, promptTokens, completionTokens }: Omit<ReportedEnd, 'cachedTokens'>): boolean {
     const { args, work, log } = this.#generation;
     // A batch that keeps to one server moves to a larger one by itself.
     const context = args.lane && args.deviceLimits ? undefined : args.smallerContexts?.get(device);

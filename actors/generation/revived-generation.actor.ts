@@ -1,11 +1,11 @@
 import { ASK } from '#actors/ask-deadlines.ts';
 import type { ModelsRef } from '#actors/model-pool/model-pool.protocol.ts';
-import { largestServersOf, smallerContextsOf } from '#actors/model-pool/server-variants.ts';
 import { defineActor } from '#runtime/actor/actor.ts';
 import { GridError } from '#runtime/errors.ts';
 
 import type { GenerationArgs } from './generation-args.ts';
 import { generationActor } from './generation.actor.ts';
+import { largestServersOf, smallerContextsOf } from './server-contexts.ts';
 
 export interface RevivedArgs extends Omit<GenerationArgs, 'pool' | 'modelFile' | 'revived'> {
   readonly revived: Omit<NonNullable<GenerationArgs['revived']>, 'pool'>;

@@ -1,7 +1,7 @@
 import { z } from 'zod';
 
+import { largestServersOf, smallerServersOf } from '#actors/generation/server-contexts.ts';
 import type { FoundModel } from '#actors/model-pool/model-pool.protocol.ts';
-import { largestServersOf, smallerServersOf } from '#actors/model-pool/server-variants.ts';
 import type { GenerationRequest } from '#contract/inference/generation.ts';
 import type { ModelTask } from '#contract/inference/model-task.ts';
 import { UPSTREAM_SIZE } from '#contract/inference/models.ts';

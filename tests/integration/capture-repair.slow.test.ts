@@ -219,7 +219,7 @@ it('fails shards that write outside the project, and the printed option returns 
   const run = (flags: string) =>
     shell(`corpgrid run --capture ${flags} --array 0-1 -- sh -c 'echo {index} | tee ~/.state/last > ~/out/run{index}.csv'`);
   const { code, stderr } = await run('');
-  const advice = /wrote \S+\/out\/run\d.csv outside .* add (--output '\S+\/out\/\*.csv')/.exec(stderr)?.[1] ?? '';
+  const advice = /wrote \S+\/out\/run\d.csv outside .* add (--output \. --output '\S+\/out\/\*.csv')/.exec(stderr)?.[1] ?? '';
   expect([code, advice], stderr).toEqual([1, expect.stringContaining('--output')]);
   for (const flags of [advice, "--output '../out/run{index}.csv'"]) {
     expect(await run(flags)).toMatchObject({ code: 0, warnings: [] });

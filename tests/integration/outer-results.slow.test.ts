@@ -105,7 +105,7 @@ it.for(['/tmp', '~/.local/share/sim'])('does not lose a result in %s if --output
 
 it('does not lose the project’s files with the advice for one outside it', async () => {
   const { shell } = await capturedHome({ 'project/go.sh': 'mkdir -p ~/out; echo 5 > ~/out/c.csv; echo 6 > here.txt' }, grid);
-  const advice = /--capture .*? --output \./.exec((await shell('corpgrid run -- sh go.sh')).stderr)?.[0];
+  const advice = /--capture --output \. --output '.*?'/.exec((await shell('corpgrid run -- sh go.sh')).stderr)?.[0];
   const fixed = await shell(`corpgrid run ${advice} -- sh go.sh >&2; cat results/here.txt results/outside-project$HOME/out/c.csv`);
   expect(fixed, fixed.stderr).toMatchObject({ code: 0, stdout: '6\n5\n', warnings: [] });
 });

@@ -1,5 +1,8 @@
 import { z } from 'zod';
 
+import { evictOldest } from '#runtime/evict-oldest.ts';
+import { sha256Hex } from '#runtime/identity/digest.ts';
+
 import type { HttpClient } from '../http-engine/http-client.ts';
 import type { UpstreamTraits } from './upstream-traits.ts';
 
@@ -19,6 +22,7 @@ const Tags = z.object({
 });
 const Running = z.object({ models: z.array(z.object({ name: z.string(), context_length: z.number().int().optional() })) });
 const Shown = z.object({
+  modelfile: z.string().default(''),
   parameters: z.string().default(''),
   model_info: z.record(z.string(), z.unknown()).nullish(),
   capabilities: z.array(z.string()).optional(),
@@ -28,7 +32,8 @@ const Shown = z.object({
 interface Model {
   readonly name: string;
   readonly size: number;
-  readonly digest?: string | undefined;
+  /** As `weightsOf`. */
+  readonly weights: string | undefined;
   readonly trained: number;
   /** Undefined if the server's default applies. */
   readonly configured: number | undefined;
@@ -36,7 +41,23 @@ interface Model {
   readonly listsCapabilities: boolean;
 }
 
-async function show(http: HttpClient, { name, size, digest }: Pick<Model, 'name' | 'size' | 'digest'>): Promise<Model> {
+const BLOB = /^(FROM|ADAPTER) .*[/\\](sha256-[\da-f]{64})$/gm;
+const MAX_KNOWN_DIGESTS = 1_000;
+const weightsByDigest = new Map<string, string>();
+
+/**
+ * A hash of the model's files, template and parameters. The digest of its manifest also covers the path from which `ollama create` has read
+ * it, and so differs between machines.
+ */
+export function weightsOf(modelfile: string, digest: string): string {
+  if (modelfile.search(BLOB) < 0) return digest;
+  const lines = modelfile.slice(modelfile.search(BLOB)).replaceAll(BLOB, '$1 $2').split('\n');
+  // Ollama prints the parameters in any order.
+  const { parameters = [], rest = [] } = Object.groupBy(lines, (line) => (line.startsWith('PARAMETER ') ? 'parameters' : 'rest'));
+  return sha256Hex(Buffer.from([...rest, ...parameters.sort()].join('\n')));
+}
+
+async function show(http: HttpClient, { name, size, digest }: z.infer<typeof Tags>['models'][number]): Promise<Model> {
   const shown = await http.post('/api/show', { model: name }, Shown, AbortSignal.timeout(QUERY_TIMEOUT_MS));
   const info = shown.model_info ?? {};
   const length = info[`${String(info['general.architecture'])}.context_length`];
@@ -45,10 +66,12 @@ async function show(http: HttpClient, { name, size, digest }: Pick<Model, 'name'
   // A cloud model runs with its full context.
   const remote = shown.remote_host !== undefined && trained < Infinity ? trained : undefined;
   const can = (capability: string): boolean => shown.capabilities?.includes(capability) ?? true;
+  if (digest !== undefined) weightsByDigest.set(digest, weightsOf(shown.modelfile, digest));
+  evictOldest(weightsByDigest, MAX_KNOWN_DIGESTS);
   return {
     name,
     size,
-    digest,
+    weights: digest && weightsByDigest.get(digest),
     trained,
     configured: parameter > 0 ? parameter : remote,
     can,
@@ -88,8 +111,12 @@ function kindOf(can: Model['can']): UpstreamTraits['modelKind'] {
 }
 
 /** @param http for the server's root @throws ServedError */
-export async function ollamaDigest(http: HttpClient, model: string | undefined, signal: AbortSignal): Promise<string | undefined> {
-  return (await http.get('/api/tags', Tags, signal)).models.find(({ name }) => name === model)?.digest;
+export async function ollamaWeights(http: HttpClient, model: string | undefined, signal: AbortSignal): Promise<string | undefined> {
+  const tag = (await http.get('/api/tags', Tags, signal)).models.find(({ name }) => name === model);
+  if (tag?.digest === undefined) return undefined;
+  // A model that cannot be shown counts as changed.
+  if (!weightsByDigest.has(tag.digest)) await show(http, tag).catch(() => undefined);
+  return weightsByDigest.get(tag.digest) ?? tag.digest;
 }
 
 /**
@@ -111,11 +138,11 @@ export async function ollamaModels(http: HttpClient): Promise<ReadonlyMap<string
     );
   const fallback = await defaultContext(http, models);
   return new Map(
-    models.map(({ name, digest, trained, configured = fallback, can, listsCapabilities }) => [
+    models.map(({ name, weights, trained, configured = fallback, can, listsCapabilities }) => [
       name,
       {
         kind: 'ollama',
-        weights: digest,
+        weights,
         contextSize: Math.min(configured, trained),
         takesImages: listsCapabilities ? can('vision') : undefined,
         canReason: can('thinking'),

@@ -4,7 +4,7 @@ import { SERVER_KINDS } from '#contract/inference/model-kind.ts';
 
 import { ModelChat } from '../chat/model-chat.ts';
 import type { HttpClient } from '../http-engine/http-client.ts';
-import { ollamaDigest, ollamaModels } from './ollama-models.ts';
+import { ollamaWeights, ollamaModels } from './ollama-models.ts';
 import { activeSamplers, renderedChat, shortHash } from './server-settings.ts';
 import { continuesMessages, observedImages } from './upstream-abilities.ts';
 import { llamaServerKind, vllmKind, withinBatch } from './upstream-kind.ts';
@@ -147,8 +147,7 @@ export async function shownWeights(
 ): Promise<ShownWeights> {
   if (weights === undefined && (kind === 'ollama' || kind === 'other')) return {};
   const signal = AbortSignal.timeout(QUERY_TIMEOUT_MS);
-  // Ollama's digest is that of a manifest, which also has the template and the parameters.
-  if (kind === 'ollama') return { weights: await ollamaDigest(root, model, signal).catch(() => undefined) };
+  if (kind === 'ollama') return { weights: await ollamaWeights(root, model, signal).catch(() => undefined) };
   const loadedAt = (route: string) => root.get(route, Loaded, signal).catch(() => undefined);
   async function loaded(): Promise<z.infer<typeof Loaded> | undefined> {
     if (kind === 'sglang') return (await loadedAt('/model_info')) ?? loadedAt('/get_model_info');

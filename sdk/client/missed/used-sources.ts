@@ -40,7 +40,7 @@ const OWN_SETTINGS =
   /\.(toml|ini|cfg|cnf|conf(ig)?|properties|ya?ml|env|tf|json[c5]|j2|jinja2?|tm?pl|template|in|erb)$|(conf|setting|param).*\.(json|xml)$/i;
 /** These programs take no file for code. */
 const PLAIN_TOOL =
-  /^(cat|wc|gzip|bzip2|xz|zstd|grep|sed|sort|uniq|head|tail|cut|tr|cp|mv|mkdir|echo|diff|iconv|md5sum|sha\d+sum|jq(?!.* -\w*-?f))(?=\s|$)/;
+  /^(cat|wc|gzip|bzip2|xz|zstd|grep|sed|sort|uniq|head|tail|cut|tr|cp|mv|mkdir|echo|diff|iconv|ruff|black|gofmt|clang-format|shellcheck|md5sum|sha\d+sum|jq(?!.* -\w*-?f))(?=\s|$)/;
 /** In data of these types, only a value such as `"${NAME}"` is a variable. */
 const RECORDS = /\.(json|xml)$/;
 const ARCHIVE = /\.([jw]ar|zip|pyz|egg)$/;

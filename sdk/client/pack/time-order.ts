@@ -87,7 +87,7 @@ export function withTimes(
   const view = localViewIn(env);
   if (timeReader === undefined || times === undefined || view === undefined) return env;
   const now = Date.now() + 1;
-  const needsClock = all.values().every((ms) => ms <= now) || undefined;
+  const needsClock = [...all.values()].every((ms) => ms <= now) || undefined;
   const compared = timeOrder?.ofJob ?? (cache === true ? times.sha256 : undefined);
   return { ...env, ...captureVariable({ ...view, needsClock, ...(compared && { times: compared }) }) };
 }

@@ -104,7 +104,7 @@ export async function lostResults(
   if (names.length === 0) return null;
   const patterns = new Set(names.map((name) => `${escapeGlob(path.posix.dirname(name))}/*${escapeGlob(path.posix.extname(name))}`));
   // Without `.`, the advice would drop the files that the job gets by default.
-  const advised = [...patterns].slice(0, MAX_NAMED_FILES).concat(process.collect === undefined ? '.' : []);
+  const advised = [...(process.collect === undefined ? ['.'] : []), ...[...patterns].slice(0, MAX_NAMED_FILES)];
   const flags = advised.map((pattern) => `--output ${shellWord(pattern)}`);
   const fix = `write below it, or add ${scope === undefined ? '' : '--capture '}${flags.join(' ')}. To discard such files, name the others with --output, or use --output none`;
   const input =
