@@ -1,3 +1,5 @@
+import { z } from 'zod';
+
 import { sizeText } from '#contract/data/size-text.ts';
 import {
   type ChatMessage,
@@ -147,8 +149,22 @@ function grammarOf(
   }
 }
 
+const Choice = z.strictObject({ type: z.literal('string').optional(), enum: z.array(z.string()) });
+const Fields = z.strictObject({
+  type: z.literal('object'),
+  properties: z.record(z.string(), Choice),
+  required: z.array(z.string()).length(1),
+  additionalProperties: z.literal(false),
+});
+
 /** Shows the model the schema of its output, whose descriptions no grammar conveys. @param about the schema's name and purpose */
 export function withSchemaInstruction(messages: readonly ChatMessage[], schema: object, about: string): ChatMessage[] {
+  const [choice, other] = Object.values(Fields.safeParse(schema).data?.properties ?? {});
+  // A small model copies the first value of a schema that is only a list of them.
+  if (choice !== undefined && other === undefined && !about.includes(': ')) {
+    const values = choice.enum.map((value) => (value.includes(',') ? JSON.stringify(value) : value));
+    return withInstruction(messages, `Possible answers: ${values.join(', ')}.`);
+  }
   return withInstruction(messages, `Answer with JSON that follows this schema (${about}):\n${JSON.stringify(schema)}`);
 }
 

@@ -21,3 +21,13 @@ it.each<[string, ChatMessage[], number]>([
   const expected = messages.map((one, index) => (index === at ? { ...one, content: `${one.content}\n\n${INSTRUCTION}` } : one));
   expect(withSchemaInstruction(messages, { type: 'object' }, 'answer')).toEqual(expected);
 });
+
+it.each([
+  [{}, 'answer', 'Possible answers: "a, b", c.'],
+  [{ description: 'the grade' }, 'answer', 'the grade'],
+  [{}, 'answer: a grade', 'a grade'],
+])('a choice is listed, unless its schema says more: %j, %s', (more, about, text) => {
+  const properties = { x: { type: 'string', enum: ['a, b', 'c'], ...more } };
+  const schema = { type: 'object', properties, required: ['x'], additionalProperties: false };
+  expect(withSchemaInstruction([user('Which?')], schema, about)).toEqual([user(expect.stringContaining(text))]);
+});
