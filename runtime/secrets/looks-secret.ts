@@ -41,6 +41,7 @@ const NPM_SWITCH = /^([a-z-]+ *= *(true|false)|[#;][a-z ,.-]*)? *$/i;
 /** A long word with a letter and a digit. */
 const KEY_LIKE = /(?=[\w+/=-]{0,15}\d)(?=[\w+/=-]{0,15}[a-z])[\w+/=-]{16}/i;
 const TEXT_ASSIGNMENT = new RegExp(sharedPattern('textAssignment'), 'g');
+const SHELL_ASSIGNMENT = /^[A-Z][A-Z\d_]*=[^$\r\n]+$/gm;
 const SETTING_MARKS = [':', '=', '<'];
 
 /** Whether a file may be secret by its path alone, for callers that do not inspect its contents. */
@@ -96,6 +97,8 @@ export function isSecretFile(path: string, given: string, isExecutable = false):
   if (CREDENTIAL_FILE.test(path) || PRIVATE_KEY.test(start)) return true;
   const isHidden = name.startsWith('.');
   if (VARIABLES_FILE.test(name) ? hasSecretVariable(start, isHidden) : isHidden && isSecretPath(name)) return true;
+  // Tools have their own names for a `.env`, such as `.dev.vars`.
+  if (isHidden && !has('\0') && start.match(SHELL_ASSIGNMENT)?.some((line) => hasSecretVariable(line, false))) return true;
   if (!isPackageFile(path) && !start.includes('\0') && TOKEN_MARKS.some(has) && ACCESS_TOKEN.test(start)) return true;
   const isCode = (SECRET_CODE.test(name) || SETTINGS_CODE.test(name)) && !isPackageFile(path);
   if (isCode && QUOTED_PASSWORD.test(start)) return true;

@@ -84,6 +84,17 @@ describe('a withheld variable', () => {
     expect(ran, ran.stderr).toMatchObject({ code: 1, miss: expect.stringContaining('needed the variable API_KEY') });
   });
 
+  it.for([
+    ['corpgrid run -- sh < a.txt', 1],
+    ["corpgrid run --lines a.txt -- sh -c 'eval {line}'", 1],
+    ['corpgrid run --lines a.txt -- echo {line}', 0],
+    ['corpgrid run -- rev < a.txt', 0],
+  ] as const)('counts in an input that is run as code: %s', async ([command, code]) => {
+    const { shell } = await capturedHome({ 'project/a.txt': 'echo $API_KEY\n' }, grid);
+    const ran = await shell(`${WITH_KEY}; ${command}`);
+    expect([ran.code, ran.miss.includes('needed the variable API_KEY')], ran.stderr).toEqual([code, code === 1]);
+  });
+
   it('does not count in a large table, or in a damaged archive', async () => {
     const { shell } = await capturedHome({ 'project/a.zip': 'none' }, grid);
     const ran = await shell(`(seq 300000; echo '"API_KEY"') > a.csv; ${WITH_KEY}; corpgrid run -- cksum a.csv a.zip`);

@@ -73,6 +73,7 @@ export class JobCapture {
     const ofWhole = view.scope === undefined && { scope: this.#first.view.scope, hasSystem: true, software: 'machine' as const };
     return {
       captureList: this.#listName,
+      inputVariables: [...this.#first.packing.inputVariables],
       outFolders: [...disk.written],
       outerLinks: [...new Set([...disk.excluded.links, ...inProject])],
       linkedFolders: [...disk.linkedFolders],

@@ -15,7 +15,7 @@ import type { Mounts } from '#runtime/os/mounts.ts';
 import { retrying } from '../follow.ts';
 import type { GridClient } from '../grid-client.ts';
 import { counts } from '../missed/counted-paths.ts';
-import { isProgramPath, mayAnswer, programOnPath, systemModules } from '../missed/local-system.ts';
+import { isProgramPath, isSystemLibrary, mayAnswer, programOnPath, systemModules } from '../missed/local-system.ts';
 import { UsedSources } from '../missed/used-sources.ts';
 import { pathBelow } from '../pack/find-inputs.ts';
 import { repositoryOf } from '../pack/git-ignore.ts';
@@ -115,8 +115,11 @@ export class ShardChecker {
     const counted = records.filter((record) => record.failed === failed && record.observations.some(([kind]) => kind === 'checked'));
     const observations = counted.flatMap((record) => record.observations);
     const found = new Set(observations.map((each) => this.#differenceOf(each)));
+    // The loader goes on to the machine's own library. One that it finds nowhere is reported as software.
+    const isOfMachine = ({ kind, location }: Difference): boolean =>
+      !failed && kind !== 'software' && this.#origin.scope === 'user' && !this.#origin.hasSystem && isSystemLibrary(location);
     const differences = [
-      ...[...found].filter((each) => typeof each === 'object'),
+      ...[...found].filter((each) => typeof each === 'object').filter((each) => !isOfMachine(each)),
       ...this.#beside(shard, observations),
       ...(found.has('modules') ? this.#importedFolders(observations) : []),
       ...(counted.length === 0 && failed ? [] : this.#named(observations)),

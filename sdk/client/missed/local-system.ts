@@ -1,5 +1,7 @@
+import { globSync, readFileSync } from 'node:fs';
 import path from 'node:path';
 
+import { ifPossible } from '#runtime/errors.ts';
 import { listeningSockets } from '#runtime/os/listening-sockets.ts';
 
 import { searchedFolders } from '../installed/locate-program.ts';
@@ -13,6 +15,18 @@ const LOOPBACK = /^(127\.[\d.]+|0\.0\.0\.0|\[?::1?\]?|\[?::ffff:127\.[\d.]+\]?):
 export const isProgramPath = (location: string): boolean => /^\/(.+\/)?s?bin\/[^/]+$/.test(location);
 
 export const isLoopback = (address: string): boolean => LOOPBACK.test(address);
+
+let loaderFolders: ReadonlySet<string> | undefined;
+
+/** Whether this is a library in a folder that the loader searches for every program, such as /opt/gcc/lib. */
+export function isSystemLibrary(location: string): boolean {
+  if (!/\.so(\.\d+)*$/.test(location)) return false;
+  const linesOf = (file: string): string[] => ifPossible(() => readFileSync(file, 'utf8').match(/^\/\S+/gm)) ?? [];
+  loaderFolders ??= new Set(
+    ['/etc/ld.so.conf', ...globSync('/etc/ld.so.conf.d/*.conf')].flatMap(linesOf).map((line) => path.resolve(line)),
+  );
+  return loaderFolders.has(path.dirname(location));
+}
 
 /** The file that the user's shell would start for the last name of this path. */
 export function programOnPath(location: string, disk: LocalDisk): string | undefined {

@@ -31,13 +31,15 @@ const DOCUMENTATION = /(^|\/)(README|CHANGELOG|CONTRIBUTING)[^/]*$|\.(example|sa
 /** A large table or log is data, whatever its rows quote. */
 const DATA = { name: /\.([ct]sv|jsonl|ndjson|log|fast[aq]|f[aq]|[sv]cf|sam)$/i, minBytes: MIB };
 const MAX_TEXT_BYTES = 16 * MIB;
-/** With such a command or source, a shard's own file may be a program or a template. With any other it is data, unless it has settings. */
+/** With such a command or source, any input may be a program or a template. */
 const INTERPRETS = [
-  /(^|[;&|] *|(?<![\w.-])((ba|da|z)?sh|python[\d.]*|-jar|-cp) +(-\w+ +)*)["']?(\.\/)?\{file\}/m,
+  /(^|[;&|] *|(?<![\w.-])((ba|da|z)?sh|python[\d.]*|-jar|-cp) +(-\w+ +|< *)*)["']?(\.\/)?\{(file|line)\}/m,
   /\b(envsubst|expandvars|erb)\b|\b(load_dotenv|Template)\([^)]|(^|[;&|'"\s])(source|eval|\.) +["']?[\w./-]*[${]/m,
+  /(^|\| *)((ba|da|z)?sh|python[\d.]*|node|perl|ruby)( +-\w*)*( +-( .*)?)? *($|[|;])/m,
 ];
-const OWN_SETTINGS =
-  /\.(toml|ini|cfg|cnf|conf(ig)?|properties|ya?ml|env|tf|json[c5]|j2|jinja2?|tm?pl|template|in|erb)$|(conf|setting|param).*\.(json|xml)$/i;
+/** Otherwise a shard's own file of these types is data. */
+const OWN_DATA = /\.(txt|md|rst|html?|tex|srt|vtt|eml|[ct]sv|jsonl?|ndjson|xml|log|patch|diff)$/i;
+const NAMES_SETTINGS = /(conf|setting|param).*\.(json|xml)$/i;
 /** These programs take no file for code. */
 const PLAIN_TOOL =
   /^(cat|wc|gzip|bzip2|xz|zstd|grep|sed|sort|uniq|head|tail|cut|tr|cp|mv|mkdir|echo|diff|iconv|ruff|black|gofmt|clang-format|shellcheck|md5sum|sha\d+sum|jq(?!.* -\w*-?f))(?=\s|$)/;
@@ -78,7 +80,7 @@ export class UsedSources {
     this.#origin = origin;
     this.#disk = disk;
     this.#scripts = origin.command?.match(SHELL_SCRIPT) ?? [];
-    this.#dataFiles = new Set(origin.shardFiles.filter((name) => !OWN_SETTINGS.test(name)));
+    this.#dataFiles = new Set(origin.shardFiles.filter((name) => OWN_DATA.test(name) && !NAMES_SETTINGS.test(name)));
     const steps = (origin.command ?? '').replace(/^(ba)?sh -c /, '').split(/[|;&(`\n]+/);
     this.#readsOnlyData = steps.every((step) => PLAIN_TOOL.test(step.trim().replace(/^["']/, '')));
   }
@@ -90,11 +92,13 @@ export class UsedSources {
     const interprets = all.some((each) => each.interprets);
     const searched = this.#origin.withheldVariables?.length && !this.#readsOnlyData ? texts.filter(isOwn) : [];
     const inTexts = searched.flatMap((name) => this.#variablesIn(name, interprets));
+    const { inputVariables = [], withheldVariables } = this.#origin;
+    const inInput = this.#needsOfFile('').interprets ? inputVariables.filter((name) => withheldVariables?.includes(name)) : [];
     const ownModules = new Set(own.flatMap((name) => name.replace(/\.py$/, '').split('/')));
     const startsJava = /\b(java|mvnw?|gradlew?)\b/.test(this.#origin.command ?? '') || own.some((name) => /\.(java|class)$/.test(name));
     const ofRuntime = (startsJava && this.#origin.withheldVariables?.filter((name) => READ_BY_JAVA.test(name))) || [];
     return {
-      variables: [...new Set([...all.flatMap(({ variables }) => variables), ...inTexts, ...ofRuntime])],
+      variables: [...new Set([...all.flatMap(({ variables }) => variables), ...inTexts, ...inInput, ...ofRuntime])],
       modules: [...new Set(all.flatMap(({ modules }) => modules))].filter((name) => !ownModules.has(name)),
     };
   }

@@ -57,6 +57,8 @@ export const JobOrigin = z.object({
   linkedFolders: z.array(z.string()).optional(),
   /** The names of the user's variables that a command may need, but that its shards do not get. */
   withheldVariables: z.array(z.string()).optional(),
+  /** As in `Packing`. */
+  inputVariables: z.array(z.string()).optional(),
   /** For a job that no trial can repair: the entries of `PYTHONPATH` in system folders, where a shard can get no names. */
   unsentPythonPaths: z.array(z.string()).optional(),
   /** The user's `TMPDIR`, in whose place the shards have /tmp. */
@@ -133,6 +135,7 @@ export function originOf(packing: Packing, job: FileWork, shardFiles: readonly F
     exclude: job.exclude,
     declares: environment && environment.capture !== true ? (environment.npm === undefined ? 'other' : 'npm') : undefined,
     command,
+    inputVariables: [...packing.inputVariables],
     needsOwnFile: shardFiles.length > 0 && !OWN_FILE.test([command, ...Object.values(job.env ?? {})].join(' ')),
     mayCapture:
       root === given &&

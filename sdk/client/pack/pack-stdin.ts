@@ -9,6 +9,14 @@ import type { Packing } from './packing.ts';
 /** The value of `stdin` that stands for the standard input of the CLI. */
 export const OWN_STDIN = '-';
 
+const SCRIPT_BYTES = 256 * 1024;
+
+/** For a text that the command may run as code. */
+export function noteVariables({ options: { variables = {} }, inputVariables }: Packing, text: string): void {
+  for (const [, name = ''] of text.matchAll(/(?:\$\{?|["'{.])([A-Za-z_]\w*)/g))
+    if (Object.hasOwn(variables, name)) inputVariables.add(name);
+}
+
 /** Packs the standard input that all shards share. It passes through temporary storage, because a pipe can be read only once. */
 export async function packStdin(packing: Packing, { stdin }: FileWork, limit = OBJECT_LIMIT): Promise<ObjectRef | undefined> {
   if (stdin === undefined) return undefined;
@@ -19,6 +27,7 @@ export async function packStdin(packing: Packing, { stdin }: FileWork, limit = O
         const fix = 'split the data into files, with one shard for each';
         throw new GridError('TOO_LARGE', `the standard input exceeds the limit of ${sizeText(limit)}`, { path: 'stdin', fix });
       }
+      if (spool.size < SCRIPT_BYTES) noteVariables(packing, new TextDecoder().decode(chunk.subarray(0, SCRIPT_BYTES)));
       spool.write(chunk);
       packing.step = `reading the standard input: ${sizeText(spool.size)}`;
       await packing.pause();

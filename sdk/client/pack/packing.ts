@@ -111,6 +111,8 @@ export class Packing {
   readonly treeFiles: (readonly FoundFile[])[] = [];
   /** The modification times of the files and folders of the working directory, by path, in milliseconds. */
   readonly times = new Map<string, number>();
+  /** The user's variables that the lines of a list or the start of the standard input name. */
+  readonly inputVariables = new Set<string>();
   /** A part of the command or its scripts that appears to depend on the times of files. */
   timeReader: string | undefined;
   /** For a job that starts a build tool. */

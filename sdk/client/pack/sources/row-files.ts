@@ -7,6 +7,7 @@ import { GridError } from '#runtime/errors.ts';
 import { counted, sizeText } from '../amounts.ts';
 import { readJsonl } from '../jsonl-table.ts';
 import type { Packing } from '../packing.ts';
+import { noteVariables } from '../pack-stdin.ts';
 import { lineError, readLines, type RowSource } from '../read-lines.ts';
 import { type ReadRows, type RowSink, TableWriter } from '../table-writer.ts';
 
@@ -68,6 +69,7 @@ async function readList(packing: Packing, source: RowSource, table: RowSink): Pr
       line += 1;
       if (Buffer.byteLength(text) > MAX_VALUE_BYTES)
         throw lineError(source.name, line, `is longer than ${sizeText(MAX_VALUE_BYTES)}`, 'write one value on each line');
+      if (text.includes('$')) noteVariables(packing, text);
       if (text.trim() !== '') table.add({ values: [text] });
     }
     packing.step = `reading ${source.name}: ${counted(table.count, 'line')}`;

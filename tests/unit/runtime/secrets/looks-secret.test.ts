@@ -7,6 +7,13 @@ import CASES from './cases.json' with { type: 'json' };
 const pem = (label: string): string => `-----BEGIN ${label}-----\n${'QUJD'.repeat(16)}\n-----END ${label}-----\n`;
 const TOKEN = `hf_${'a1B'.repeat(11)}`;
 
+it.each([
+  ['A=1\r\nAPI_KEY=made-up-4711\r\n', true],
+  ['A=1\nAPI_KEY=$OTHER\nAPI_TOKEN=\n', false],
+])('judges any hidden file by its assignments: %j', (text, isSecret) => {
+  expect(isSecretFile('.dev.vars', text)).toBe(isSecret);
+});
+
 describe('the cases that also test the Python client', () => {
   it('judges paths', () => {
     expect([...CASES.secretPaths, ...CASES.harmlessPaths].filter(isSecretPath)).toEqual(CASES.secretPaths);

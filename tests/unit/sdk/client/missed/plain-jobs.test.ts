@@ -221,6 +221,9 @@ describe.runIf(process.platform === 'linux')('a plain job', () => {
     ['python3 count.py {file}', 'source count.py', 'issues/1.json', /^$/],
     ['sh -c gzip -c {file} | wc -c', 'text a.yml', 'a.yml', /^$/],
     ['wc -l {file}', 'source a.sh', 'a.sh', /^$/],
+    ['bats {file}', 'text a.bats', 'a.bats', /needed the variable API_KEY/],
+    ['sh -c bash < {file}', 'text a.txt', 'a.txt', /needed the variable API_KEY/],
+    ['sh -c cat {file} | sh', 'text a.txt', 'a.txt', /needed the variable API_KEY/],
     ['sh -c sort=asc ./a.sh', 'source a.sh', 'a.sh', /needed the variable API_KEY/],
     ['sh -c cat {file} | sh', 'source a.sh', 'a.sh', /needed the variable API_KEY/],
   ])('judges the own file of `%s` by what reads it', async (command, used, name, message) => {
