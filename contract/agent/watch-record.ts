@@ -64,7 +64,7 @@ export const OBSERVATION_KINDS = [
   'discarded',
   /**
    * Why the record lacks something: `bound`, `device` or `repository` if a program or git stopped at the working directory's top, `hidden` if a process forbade the reading of its memory, `name` if a path cannot be reported,
-   * `resumed` if the attempt started from a checkpoint, or `link` if the sandbox could not create the links to the shard's own files.
+   * `java` if Java listed /tmp, `resumed` if the attempt started from a checkpoint, or `link` if the sandbox could not create the links to the shard's own files.
    * With the detail `summarized`, `searched` and `walked` stand for all omitted paths except those of installed software.
    */
   'incomplete',

@@ -217,6 +217,8 @@ my %CAPTURE_HANDLERS = (
     my $folder = readlink $link // return;
     tell_use('incomplete', 'device') if $is_checked && skips_project($_[0], $folder);
     return if $made{$folder} || $told{"listed $folder"};
+    # Jansi, JNA and sqlite-jdbc look there for their old libraries.
+    return $is_checked ? tell_use('incomplete', 'java') : () if $folder eq '/tmp' && readlink("/proc/$_[0]/exe") =~ m{/java\z};
     return tell_use('listed', $folder) unless in_work($folder) && is_python($_[0]);
     return unless defined flags_at_start($link);
     return tell_use('imported', $folder) if is_import($_[0], $folder);

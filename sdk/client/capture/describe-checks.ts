@@ -20,6 +20,7 @@ const GAPS: Readonly<Record<string, string>> = {
   device: 'made a hard link or a search that cannot cross the top of the project, which is a file system of its own',
   hidden: 'had a process that could not be watched',
   link: 'had a copy of its input in place of a link',
+  java: 'listed /tmp from Java, whose libraries delete their old files there',
   modules: 'lacked a folder of PYTHONPATH, from which its sources import nothing',
   name: 'used a path that cannot be reported',
   remote: 'looked for a path on one of your network drives',

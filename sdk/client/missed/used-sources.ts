@@ -34,11 +34,12 @@ const MAX_TEXT_BYTES = 16 * MIB;
 /** With such a command or source, any input may be a program or a template. */
 const INTERPRETS = [
   /(^|[;&|] *|(?<![\w.-])((ba|da|z)?sh|python[\d.]*|-jar|-cp) +(-\w+ +|< *)*)["']?(\.\/)?\{(file|line)\}/m,
-  /\b(envsubst|expandvars|erb)\b|\b(load_dotenv|Template)\([^)]|(^|[;&|'"\s])(source|eval|\.) +["']?[\w./-]*[${]/m,
+  /\b(envsubst|expandvars|erb)\b|\b(load_dotenv|Template)\([^)]|(^|[;&|'"\s])(source|eval|\.) +(?!.{0,80}\.(ba)?sh\b)["']?[\w./-]*[${]/m,
   /(^|\| *)((ba|da|z)?sh|python[\d.]*|node|perl|ruby)( +-\w*)*( +-( .*)?)? *($|[|;])/m,
 ];
 /** Otherwise a shard's own file of these types is data. */
 const OWN_DATA = /\.(txt|md|rst|html?|tex|srt|vtt|eml|[ct]sv|jsonl?|ndjson|xml|log|patch|diff)$/i;
+const PROSE = /\.(md|rst)$/i;
 const NAMES_SETTINGS = /(conf|setting|param).*\.(json|xml)$/i;
 /** These programs take no file for code. */
 const PLAIN_TOOL =
@@ -81,8 +82,8 @@ export class UsedSources {
     this.#disk = disk;
     this.#scripts = origin.command?.match(SHELL_SCRIPT) ?? [];
     this.#dataFiles = new Set(origin.shardFiles.filter((name) => OWN_DATA.test(name) && !NAMES_SETTINGS.test(name)));
-    const steps = (origin.command ?? '').replace(/^(ba)?sh -c /, '').split(/[|;&(`\n]+/);
-    this.#readsOnlyData = steps.every((step) => PLAIN_TOOL.test(step.trim().replace(/^["']/, '')));
+    const steps = (origin.command ?? '').replace(/^(ba)?sh -c /, '').split(/[|;&\n]+/);
+    this.#readsOnlyData = steps.every((step) => !/[$<]\(|`/.test(step) && PLAIN_TOOL.test(step.trim().replace(/^["']/, '')));
   }
 
   /** What the command and these files name. Their paths start at the project. */
@@ -127,7 +128,8 @@ export class UsedSources {
     const { dir, name, ext } = path.parse(path.resolve(this.#origin.root, subject));
     const names = name === '*' ? this.#disk.namesIn(dir).filter((each) => path.extname(each) === ext) : [name + ext];
     const isSkipped = (each: string): boolean =>
-      DOCUMENTATION.test(each) || (!interprets && !RECORDS.test(each) && this.#dataFiles.has(path.posix.join(subject, '..', each)));
+      DOCUMENTATION.test(each) ||
+      (!interprets && !RECORDS.test(each) && (PROSE.test(each) || this.#dataFiles.has(path.posix.join(subject, '..', each))));
     const files = names.flatMap((each) => (isSkipped(each) ? [] : (this.#disk.find(path.join(dir, each)) ?? [])));
     return files.filter(({ stats }) => ARCHIVE.test(ext) || stats.size <= (DATA.name.test(ext) ? DATA.minBytes : MAX_TEXT_BYTES));
   }

@@ -188,6 +188,7 @@ describe.runIf(process.platform === 'linux')('a plain job', () => {
   it.each([
     ['notes.txt', 'Set API_KEY before you start.'],
     ['README.md', 'curl -u $API_KEY'],
+    ['docs/setup.md', 'curl -u $API_KEY'],
     ['app.json', '{"API_KEY": 1, "key": "${OTHER_API_KEY}"}'],
     ['conf/301.txt', '$API_KEY', 'conf/*.json'],
   ])('finds no reference to a variable in %s', async (name, text, subject) => {
@@ -221,6 +222,7 @@ describe.runIf(process.platform === 'linux')('a plain job', () => {
     ['python3 count.py {file}', 'source count.py', 'issues/1.json', /^$/],
     ['sh -c gzip -c {file} | wc -c', 'text a.yml', 'a.yml', /^$/],
     ['wc -l {file}', 'source a.sh', 'a.sh', /^$/],
+    ['sh -c jq -n "$(cat {file})"', 'source a.sh', 'a.sh', /needed the variable API_KEY/],
     ['bats {file}', 'text a.bats', 'a.bats', /needed the variable API_KEY/],
     ['sh -c bash < {file}', 'text a.txt', 'a.txt', /needed the variable API_KEY/],
     ['sh -c cat {file} | sh', 'text a.txt', 'a.txt', /needed the variable API_KEY/],
