@@ -41,7 +41,7 @@ const NPM_SWITCH = /^([a-z-]+ *= *(true|false)|[#;][a-z ,.-]*)? *$/i;
 /** A long word with a letter and a digit. */
 const KEY_LIKE = /(?=[\w+/=-]{0,15}\d)(?=[\w+/=-]{0,15}[a-z])[\w+/=-]{16}/i;
 const TEXT_ASSIGNMENT = new RegExp(sharedPattern('textAssignment'), 'g');
-const SHELL_ASSIGNMENT = /^[A-Z][A-Z\d_]*=[^$\r\n]+$/gm;
+const SHELL_ASSIGNMENT = /^(export )?[A-Z][A-Z\d_]* ?= ?(?!["']?(\$|(true|false|[ynm01]|yes|no|on|off)["']?$)).+$/gm;
 const SETTING_MARKS = [':', '=', '<'];
 
 /** Whether a file may be secret by its path alone, for callers that do not inspect its contents. */

@@ -130,7 +130,7 @@ it.for([
   ['DB_PASSWORD=abc12', 'abc12'],
   ['DB_PW=swordfish', 'swordfish'],
   ['ACME=q7ZxK2vB9nRt4WmL', 'q7ZxK2vB9nRt4WmL'],
-  ['DATABASE_URL=postgres://ana:made-up-4711@db.example/a', 'made-up-4711'],
+  ['DATABASE_URL=postgres://ana:made-up-4711@db.example/a?ssl=true', 'made-up-4711'],
 ])('does not return the password of %s', async ([variable, password]) => {
   const script = `echo ${password} | tee /tmp/cg-conf > ~/.cg-conf; cat /tmp/cg-conf; echo 1 > /tmp/cg-out`;
   expect((await run(script, `--env ${variable}`)).stdout).toBe('/tmp/cg-out:1\n');

@@ -23,6 +23,7 @@ const Tags = z.object({
 const Running = z.object({ models: z.array(z.object({ name: z.string(), context_length: z.number().int().optional() })) });
 const Shown = z.object({
   modelfile: z.string().default(''),
+  details: z.object({ parent_model: z.string().optional() }).optional(),
   parameters: z.string().default(''),
   model_info: z.record(z.string(), z.unknown()).nullish(),
   capabilities: z.array(z.string()).optional(),
@@ -66,7 +67,9 @@ async function show(http: HttpClient, { name, size, digest }: z.infer<typeof Tag
   // A cloud model runs with its full context.
   const remote = shown.remote_host !== undefined && trained < Infinity ? trained : undefined;
   const can = (capability: string): boolean => shown.capabilities?.includes(capability) ?? true;
-  if (digest !== undefined) weightsByDigest.set(digest, weightsOf(shown.modelfile, digest));
+  // Versions of Ollama may print a Modelfile differently, so a pulled model keeps its digest.
+  const isImported = /[/\\]sha256-/.test(shown.details?.parent_model ?? '');
+  if (digest !== undefined) weightsByDigest.set(digest, isImported ? weightsOf(shown.modelfile, digest) : digest);
   evictOldest(weightsByDigest, MAX_KNOWN_DIGESTS);
   return {
     name,

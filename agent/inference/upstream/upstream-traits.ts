@@ -28,7 +28,7 @@ export interface UpstreamTraits {
   /** This field and the next two are llama-server's. It has rendered a last message of the assistant as the built-in engine does. */
   readonly continuesMessages?: boolean | undefined;
   readonly vocabularySize?: number | undefined;
-  /** Differs between files that have different numbers of parameters or bytes. For Ollama, it is the digest of the model. */
+  /** Differs between files that have different numbers of parameters or bytes. For Ollama, it is the digest or `weightsOf` of the model. */
   readonly weights?: string | undefined;
   /** For a reranker of llama-server: it is causal, so its scores are probabilities and not logits. */
   readonly isCausal?: boolean | undefined;

@@ -161,7 +161,7 @@ const Fields = z.strictObject({
 export function withSchemaInstruction(messages: readonly ChatMessage[], schema: object, about: string): ChatMessage[] {
   const [choice, other] = Object.values(Fields.safeParse(schema).data?.properties ?? {});
   // A small model copies the first value of a schema that is only a list of them.
-  if (choice !== undefined && other === undefined && !about.includes(': ')) {
+  if (choice !== undefined && other === undefined && about === 'choice') {
     const values = choice.enum.map((value) => (value.includes(',') ? JSON.stringify(value) : value));
     return withInstruction(messages, `Possible answers: ${values.join(', ')}.`);
   }

@@ -88,8 +88,8 @@ export function questionsOf({ id, kind: known }: CallableModel, flags: QuestionF
   const allowed = new Map(choices.map((text) => pairOf(text, '--choices', 'team=billing,login')));
   if (allowed.size < choices.length) throw badFlag('--choices', 'a column has two lists', 'join them with a comma');
   const asked = ask.map((text) => pairOf(text, '--ask', 'team=Which team should answer?'));
-  // Without a question, the prompt itself is one.
-  if (asked.length === 0) for (const column of allowed.keys()) asked.push([column, '']);
+  // Without a question, the prompt itself is one. The names of several columns tell theirs apart.
+  if (asked.length === 0) for (const column of allowed.keys()) asked.push([column, allowed.size > 1 ? `${column}?` : '']);
   if (asked.length === 0 && schema === undefined) asked.push([DEFAULT_COLUMN, '']);
   const unknown = [...allowed.keys()].find((name) => !asked.some(([column]) => column === name));
   if (unknown !== undefined)
@@ -97,7 +97,7 @@ export function questionsOf({ id, kind: known }: CallableModel, flags: QuestionF
   const all = asked.map(([column, question]) => {
     const text = [prompt, question].filter((part) => part !== '').join('\n\n');
     const values = allowed.get(column);
-    return values === undefined ? textQuestion(text, column, kind) : schemaQuestion(text, choiceSchema(column, values));
+    return values === undefined ? textQuestion(text, column, kind) : schemaQuestion(text, choiceSchema(column, values), 'choice');
   });
   if (schema !== undefined) all.push(schemaQuestion(prompt, parseJson(schema)));
   const repeated = all.flatMap(({ columns }) => columns).find((column, at, columns) => columns.indexOf(column) !== at);
@@ -142,11 +142,11 @@ function fieldsOf(root: unknown): string[] {
   return [...new Set([...parts].flatMap((part) => Object.keys(memberOf(part, 'properties') ?? {})))];
 }
 
-function schemaQuestion(template: string, schema: unknown): Question {
+function schemaQuestion(template: string, schema: unknown, name = 'answer'): Question {
   const columns = fieldsOf(schema);
   if (columns.length === 0)
     throw badFlag('--schema', 'this is not the JSON Schema of an object with fields', 'write {"type": "object", "properties": {…}}');
-  const format = { type: 'json_schema', json_schema: { name: 'answer', schema, strict: true } };
+  const format = { type: 'json_schema', json_schema: { name, schema, strict: true } };
   return {
     columns,
     body: (fill) => ({ ...textQuestion(template, '').body(fill), response_format: format }),

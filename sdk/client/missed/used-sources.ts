@@ -34,8 +34,9 @@ const MAX_TEXT_BYTES = 16 * MIB;
 /** With such a command or source, any input may be a program or a template. */
 const INTERPRETS = [
   /(^|[;&|] *|(?<![\w.-])((ba|da|z)?sh|python[\d.]*|-jar|-cp) +(-\w+ +|< *)*)["']?(\.\/)?\{(file|line)\}/m,
-  /\b(envsubst|expandvars|erb)\b|\b(load_dotenv|Template)\([^)]|(^|[;&|'"\s])(source|eval|\.) +(?!.{0,80}\.(ba)?sh\b)["']?[\w./-]*[${]/m,
-  /(^|\| *)((ba|da|z)?sh|python[\d.]*|node|perl|ruby)( +-\w*)*( +-( .*)?)? *($|[|;])/m,
+  /\b(envsubst|expandvars|erb)\b|\b(load_dotenv|Template)\([^)]|(^|[;&|'"\s])(eval +|(source|\.) +(?!.{0,80}\.(ba)?sh\b))["']?[\w./-]*[${]/m,
+  /(?<![.\w])(eval|exec)\(/,
+  /(^|\| *)(\/[\w/]+\/)?((ba|da|z)?sh|python[\d.]*|node|perl|ruby|Rscript)( +(-\w*o +\w+|-\w+))*( +-s?( .*)?)? *($|[|;])/m,
 ];
 /** Otherwise a shard's own file of these types is data. */
 const OWN_DATA = /\.(txt|md|rst|html?|tex|srt|vtt|eml|[ct]sv|jsonl?|ndjson|xml|log|patch|diff)$/i;

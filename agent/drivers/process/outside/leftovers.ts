@@ -24,7 +24,7 @@ export const WITHOUT_DATA = [
 ];
 const SOFTWARE_IN_HOME = /^(go|Library|\.local\/(bin|lib\w*))$/;
 /** Hidden entries, locks and libraries. */
-const OF_PROGRAM = /^\.|\.(lock|lck|pid|tmp|so)$/;
+export const OF_PROGRAM = /^\.|\.(lock|lck|pid|tmp|so)$/;
 const CACHE_FOLDER = /(^|[._-])caches?(-\d+)?$|^(torchinductor_|jest_|tsx-\d+$)/i;
 /** The default names of `mktemp` and its relatives, which tell a user nothing. */
 const TEMPORARY_NAME = /^(tmp\.[A-Za-z\d]{10}|tmp[a-z\d_]{8}(\.\w+)?|Rtmp\w{6}|pytest-of-.+|go-build\d+)$/;

@@ -11,7 +11,7 @@ import { parentsOf } from '#runtime/files/relative-path.ts';
 import type { LeftFiles, PreparedProcess } from '../../driver.ts';
 import { maskText } from '../mask-secrets.ts';
 import type { BorrowedSandbox } from '../sandbox-pool.ts';
-import { findLeftovers, type Leftover } from './leftovers.ts';
+import { findLeftovers, type Leftover, OF_PROGRAM } from './leftovers.ts';
 import { writesBehindLinks } from './linked-writes.ts';
 import { leadsToUser, outerWrites } from './outer-writes.ts';
 import { credentialsOf, isHidden, returnedLeftovers } from './returned-leftovers.ts';
@@ -136,9 +136,9 @@ async function likelyResults(borrowed: BorrowedSandbox, process: PreparedProcess
   const command = commandText(borrowed, process);
   const likely: Leftover[] = [];
   for (const file of await leftoversOf(borrowed, ended, names)) {
-    const { seenAs, top, isDoubtful, isPrivate, isLog } = file;
-    const isChosen = isDoubtful ? seenAs !== top && command.includes(seenAs) : !isPrivate || (await names.has(path.posix.basename(top)));
-    if (isChosen && !isLog) likely.push(file);
+    const { seenAs, top, isPrivate, isLog } = file;
+    const isChosen = isHidden(file) ? command.includes(seenAs) : !isPrivate || (await names.has(path.posix.basename(top)));
+    if (isChosen && !isLog && !OF_PROGRAM.test(path.posix.basename(seenAs))) likely.push(file);
   }
   return likely;
 }
@@ -179,7 +179,7 @@ export async function tmpWarnings(
   hasResult: boolean,
 ): Promise<ShardWarning[]> {
   const all = startsLikeUser(borrowed, process) ? [] : await likelyResults(borrowed, process, ended);
-  const likely = all.filter(({ isDoubtful, isRead }) => !isDoubtful && !(hasResult && isRead));
+  const likely = all.filter((file) => !isHidden(file) && !(hasResult && file.isRead));
   const left = likely.flatMap(({ seenAs, top }) => (/^\/tmp\/[^/]+$/.test(top) ? seenAs : []));
   const text = `the command wrote ${listOf(left)}, but /tmp is discarded. Write to the working directory`;
   return left.length === 0 ? [] : [{ code: 'temporary', text }];

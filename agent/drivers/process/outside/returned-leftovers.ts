@@ -14,8 +14,9 @@ import { fileOf } from './written-names.ts';
 
 /** Chooses the leftovers that a result gets. Nothing tells a result from a scratch file for certain, so both return. */
 
-/** A switch or a mode, as in `USE_AUTH=true`. */
-const SETTING = /=(true|false|yes|no|on|off|none|basic|[01])$|^\w+_(TYPE|MODE|NAME|COLUMN|FIELD)=/i;
+/** A switch, a mode or a placeholder, as in `USE_AUTH=true` or `OPENAI_API_KEY=EMPTY`. */
+const SETTING = /^\w+=(true|false|yes|no|on|off|[01])$|^(?!\w*(PASS|PW|SECRET))\w+=[a-z]{1,8}$|^\w+_(TYPE|MODE|NAME|COLUMN|FIELD)=/i;
+const ONE_TOKEN = /^(?![{[])(?=.*[a-z])\S{16,}\s*$/i;
 /** A shorter value occurs in results by chance. */
 const MIN_DISTINCT_LENGTH = 8;
 /** A copy that is not compared returns. */
@@ -56,8 +57,8 @@ function isKeyFile(file: Leftover, hasCredentials: boolean): boolean {
   if (!isRead || !(hasCredentials || isPrivate)) return false;
   const start = startOf(location);
   // A result may have a name such as `token_counts.txt`.
-  if (isSecretFile(`file${path.posix.extname(seenAs)}`, start)) return true;
-  return hasCredentials && (isPrivate || isSecretPath(seenAs)) && /^.{16,}\s*$/.test(start);
+  if (isSecretFile(isPrivate ? seenAs : `file${path.posix.extname(seenAs)}`, start)) return true;
+  return hasCredentials && (isPrivate || isSecretPath(seenAs)) && ONE_TOKEN.test(start);
 }
 
 async function hasValue({ seenAs, location }: Leftover, values: readonly string[]): Promise<boolean> {

@@ -9,7 +9,8 @@ const TOKEN = `hf_${'a1B'.repeat(11)}`;
 
 it.each([
   ['A=1\r\nAPI_KEY=made-up-4711\r\n', true],
-  ['A=1\nAPI_KEY=$OTHER\nAPI_TOKEN=\n', false],
+  ['export API_KEY = "made$up"', true],
+  ['A=1\nAPI_KEY=$OTHER\nAPI_TOKEN=\nUSE_AUTH=true\r\nCONFIG_PASSWD=y', false],
 ])('judges any hidden file by its assignments: %j', (text, isSecret) => {
   expect(isSecretFile('.dev.vars', text)).toBe(isSecret);
 });
@@ -97,6 +98,12 @@ it.each([
   ['en.json', '{"password": "********",\n"secret": "@:common.password"\n}', false],
   ['reset-password.js', "const rules = { password: 'required' };", false],
   ['secrets.py', 'ENV_API_KEY = "OPENAI_API_KEY"', false],
+  ['config.py', 'API_KEY = "Zk3Qm9Xv7Lp2Rt8Wn4Yb6Hc1"', true],
+  ['keys.py', 'API_KEY = "Zk3Qm9Xv7Lp2Rt8Wn4Yb6Hc1"', true],
+  ['keys.py', 'ESCAPE_KEY = "escape"', false],
+  ['local.mk', 'API_KEY = Zk3Qm9Xv7Lp2Rt8Wn4Yb6Hc1', true],
+  ['env.bat', 'set API_KEY=Zk3Qm9Xv7Lp2Rt8Wn4Yb6Hc1\r\n', true],
+  ['#.env#', 'API_KEY=Zk3Qm9Xv7Lp2Rt8Wn4Yb6Hc1', true],
   ['config.py', 'DB_PASSWORD: str = "Tr0ub4dor"', true],
   ['settings.py', 'SECRET_KEY = "django-insecure-a1b2c3d4"\nPASSWORD = os.environ["PW1"]\nDB = {"PASSWORD": "postgres"}', false],
   ['api_keys.py', `WEATHER_KEY = "${'a1'.repeat(16)}"`, true],

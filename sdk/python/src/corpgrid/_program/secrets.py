@@ -23,7 +23,8 @@ def has_secret_content(file: Path) -> bool:
     start = data.decode("utf-16" if data.startswith(b"\xff\xfe") else "utf-8", errors="replace")
     if shared_pattern("privateKey").search(start) or ("\0" not in start and shared_pattern("accessToken").search(start)):
         return True
-    assignments = re.findall(r"(?m)^([A-Z][A-Z\d_]*)=([^$\r\n]+)\r?$", start) if file.name.startswith(".") else []
+    assignment = r"""(?m)^(?:export )?([A-Z][A-Z\d_]*) ?= ?(?!["']?(?:\$|(?:true|false|[ynm01]|yes|no|on|off)["']?\r?$))([^\r\n]+)"""
+    assignments = re.findall(assignment, start) if file.name.startswith(".") else []
     if any(is_secret_variable(name, value.strip("\"' ")) for name, value in assignments):
         return True
     is_settings = any(shared_pattern(name).search(file.name) for name in ("secretCode", "settingsCode", "settingsFile"))

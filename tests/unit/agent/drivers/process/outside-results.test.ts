@@ -34,6 +34,7 @@ describe.skipIf(!hasFullSandbox)('what a command leaves', () => {
     'echo 42 > answer.txt; rm in.txt',
     'echo 1 > /tmp/step; cat /tmp/step',
     'echo 1 > /tmp/step; wc /tmp/step',
+    'mkdir -p /tmp/w/.git; echo 1 | tee /tmp/w/.git/HEAD > /tmp/w/run.pid',
     'mkdir /tmp/log; echo 1 > /tmp/log/run.txt',
     'cd; mkdir .config hsperfdata_job; echo 1 | tee .config/a hsperfdata_job/2 run.log $(mktemp) > $(mktemp -d)/a.csv',
   ])('causes no warning after `%s`', async (run) => {

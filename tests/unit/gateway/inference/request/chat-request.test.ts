@@ -23,9 +23,9 @@ it.each<[string, ChatMessage[], number]>([
 });
 
 it.each([
-  [{}, 'answer', 'Possible answers: "a, b", c.'],
-  [{ description: 'the grade' }, 'answer', 'the grade'],
-  [{}, 'answer: a grade', 'a grade'],
+  [{}, 'choice', 'Possible answers: "a, b", c.'],
+  [{ description: 'the grade' }, 'choice', 'the grade'],
+  [{}, 'answer', 'Answer with JSON'],
 ])('a choice is listed, unless its schema says more: %j, %s', (more, about, text) => {
   const properties = { x: { type: 'string', enum: ['a, b', 'c'], ...more } };
   const schema = { type: 'object', properties, required: ['x'], additionalProperties: false };

@@ -76,7 +76,7 @@ describe('the table that comes back', () => {
       'file,who,late,error',
       'a.txt,Acme,no,',
       'b.txt,,,there is no text for the prompt',
-      'c.txt,,,"c.txt is a PDF document, not a text file"',
+      'c.txt,,,"c.txt is a PDF document, not a text file: extract its text, as with pdftotext"',
       '',
     ]);
     expect(grid.sent.map(promptOf)).toEqual(['$a ```\ncosts {name}\n\nWho?', '$a ```\ncosts {name}\n\nIs a.txt late?']);
