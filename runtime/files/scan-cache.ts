@@ -17,6 +17,9 @@ export { createFlusher } from './mapped-writes.ts';
 const FOLDER = clientCache('scans');
 const MAX_ENTRIES = 1_000;
 const MAX_BYTES = 256 * 1024 ** 2;
+/** An eviction reads the attributes of all entries, so it leaves room for many runs that write only small ones. */
+const KEPT_ENTRIES = 900;
+const SMALL_TEXT = 64 * 1024;
 
 /** Outside Linux a file's times may miss a write (mapped-writes.ts), so files are read again if that takes only a second or two. */
 export function isAlwaysRead(files: number, bytes: number): boolean {
@@ -61,10 +64,12 @@ export function writeScan(name: string, text: string): void {
     writeProblem = messageOf(error);
   }
   ifPossible(() => {
-    const entries = readdirSync(FOLDER).map((each) => ({ name: each, stats: statSync(path.join(FOLDER, each)) }));
+    const names = readdirSync(FOLDER);
+    if (names.length <= MAX_ENTRIES && text.length <= SMALL_TEXT) return;
+    const entries = names.map((each) => ({ name: each, stats: statSync(path.join(FOLDER, each)) }));
     let bytes = 0;
     for (const [n, entry] of entries.sort((a, b) => b.stats.mtimeMs - a.stats.mtimeMs).entries())
-      if ((bytes += entry.stats.size) > MAX_BYTES || n >= MAX_ENTRIES) removeScan(entry.name);
+      if ((bytes += entry.stats.size) > MAX_BYTES || n >= KEPT_ENTRIES) removeScan(entry.name);
   });
 }
 
