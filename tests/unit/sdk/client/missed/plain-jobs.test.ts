@@ -188,7 +188,7 @@ describe.runIf(process.platform === 'linux')('a plain job', () => {
   it.each([
     ['notes.txt', 'Set API_KEY before you start.'],
     ['README.md', 'curl -u $API_KEY'],
-    ['docs/setup.md', 'curl -u $API_KEY'],
+    ['guide/setup.md', 'curl -u $API_KEY'],
     ['app.json', '{"API_KEY": 1, "key": "${OTHER_API_KEY}"}'],
     ['conf/301.txt', '$API_KEY', 'conf/*.json'],
   ])('finds no reference to a variable in %s', async (name, text, subject) => {
