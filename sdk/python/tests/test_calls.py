@@ -151,6 +151,7 @@ LARGE: dict[str, Any] = {
 
 
 @pytest.mark.parametrize("name", LARGE)
+@pytest.mark.slow
 def test_a_large_argument_is_uploaded_once(worker: Worker, name: str) -> None:
     large = LARGE[name]
     calls = [worker.call(lambda label, data: (len(label), len(data), repr(data[-1])), ["x"] * index, large) for index in range(4)]
@@ -159,6 +160,7 @@ def test_a_large_argument_is_uploaded_once(worker: Worker, name: str) -> None:
     assert worker.run(*calls) == [(index, len(large), repr(large[-1])) for index in range(4)]
 
 
+@pytest.mark.slow
 def test_consecutive_calls_get_large_bytes_without_a_copy(worker: Worker) -> None:
     def is_known(data: bytes) -> tuple[bool, int]:
         global MODEL
@@ -169,6 +171,7 @@ def test_consecutive_calls_get_large_bytes_without_a_copy(worker: Worker) -> Non
     assert worker.run(*calls) == [(False, 1), (True, 1), (False, 2)]
 
 
+@pytest.mark.slow
 def test_a_large_closure_is_uploaded_once_and_again_after_a_change(worker: Worker) -> None:
     array = np.zeros(2**18)
     calls = [worker.call(lambda: array.sum()) for _ in range(3)]
