@@ -228,8 +228,8 @@ it('an output behind two links is not lost', async () => {
 
 it.for([
   [`printf '#!/bin/sh\\necho $API_TOKEN' > tool`, 'cat tool | sh'],
-  ["echo 'URL=/a/${API_TOKEN}' > .env", 'cat .env'],
-  [`echo '{"key": "\${API_TOKEN}"}' > app.json`, 'cat app.json'],
+  ["echo 'URL=/a/${API_TOKEN}' > .env", 'cksum .env'],
+  [`echo '{"key": "\${API_TOKEN}"}' > app.json`, 'cksum app.json'],
   ["for n in $(seq 700); do echo $n > $n.txt; done; echo '{{ API_TOKEN }}' > 99.txt", 'cksum *.txt'],
   ["mkdir $FAR/p $FAR/lib; echo 'echo $API_TOKEN' > $FAR/lib/a.sh; cd $FAR/p", 'cat ../lib/a.sh | sh'],
 ])('a withheld variable is noticed after %s', async ([setUp, script]) => {
